@@ -16,10 +16,10 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use journal::Journal;
-pub use loss::accept_loss;
+use journal::{Journal, seqnos_of};
+pub use loss::{AcceptedLoss, accept_loss};
+pub use paths::{UNMOUNTED, exists, name_denied_file};
 use paths::{check_names, list_journals, unexpected};
-pub use paths::{exists, name_denied_file};
 pub use sync_mark::{Overwritten, SyncMark};
 pub use unflushed::Commits;
 use unflushed::{Requirement, Unflushed};
@@ -51,33 +51,28 @@ impl std::error::Error for LostWrites {}
 /// file is in the way. The database is then left as it is.
 pub fn check(db: &Path) -> io::Result<(SyncMark, Commits)> {
     check_keyspaces(db)?;
-    let mut journals = list_journals(db)?;
-    let (id, path) = journals.pop().ok_or_else(|| lost("its journal is missing"))?;
-    let (mut seqnos, mut last_of_previous) = (Vec::new(), None);
+    let journals = Journal::read_all(db)?;
+    let (active, sealed) = journals.split_last().ok_or_else(|| lost("its journal is missing"))?;
     // fjall fills and syncs a journal before it starts the next one.
-    for (sealed_id, path) in journals {
-        let sealed = Journal::read(sealed_id, &path)?;
-        if sealed.has_tail() || sealed.intact_bytes == 0 {
-            return Err(damaged(sealed_id, &sealed));
-        }
-        // A power failure may bring back a deleted journal without its successor.
-        last_of_previous = sealed.last_seqno.filter(|_| sealed_id + 1 == id);
-        seqnos.extend(sealed.seqnos);
+    if let Some(journal) = sealed.iter().find(|journal| journal.has_tail() || journal.seqnos.is_empty()) {
+        return Err(damaged(journal));
     }
-    let active = Journal::read(id, &path)?;
-    seqnos.extend(&active.seqnos);
+    let (id, seqnos) = (active.id, seqnos_of(&journals));
+    // A power failure may bring back a deleted journal without its successor.
+    let last_of_previous = sealed.last().filter(|journal| journal.id + 1 == id).and_then(Journal::last_seqno);
     let synced = match sync_mark::read(db) {
         // The file may belong to root, after `sudo tinykv-ctl inspect`. Without a tail, it is not needed.
         Err(error) if error.kind() == ErrorKind::PermissionDenied && !active.has_tail() => None,
         synced => synced?,
     };
     if active.is_damaged(synced) {
-        return Err(damaged(id, &active));
+        return Err(damaged(active));
     }
-    let (used_journal, requirements) = unflushed::read(db)?;
-    let is_gone = id < used_journal || (id == used_journal && active.last_seqno.is_none());
+    let (used_journal, mut requirements) = unflushed::read(db)?;
+    requirements.retain(Requirement::needs_batches);
+    let is_gone = id < used_journal || (id == used_journal && active.last_seqno().is_none());
     if is_gone
-        || active.last_seqno.or(last_of_previous).zip(synced).is_some_and(|(last, synced)| last < synced)
+        || active.last_seqno().or(last_of_previous).zip(synced).is_some_and(|(last, synced)| last < synced)
     {
         return Err(lost(&format!("its newest journal was deleted, or the end of {id}.jnl")));
     }
@@ -87,10 +82,10 @@ pub fn check(db: &Path) -> io::Result<(SyncMark, Commits)> {
             "an older journal, a file that ends in .jnl, was deleted or shortened (missing write batches: {count})"
         )));
     }
-    let file = File::options().write(true).open(&path)?;
+    let file = File::options().write(true).open(&active.path)?;
     // fjall rejects a tail in which only the middle of a value is missing.
     if active.has_tail() && synced.is_some() {
-        file.set_len(active.intact_bytes as u64)?;
+        file.set_len(active.intact_bytes() as u64)?;
     }
     file.sync_all()?;
     // fjall requires this empty file, which copies often leave out.
@@ -107,7 +102,9 @@ pub fn check(db: &Path) -> io::Result<(SyncMark, Commits)> {
 pub fn has_writes(db: &Path) -> io::Result<bool> {
     let journals = if exists(db)? { list_journals(db)? } else { Vec::new() };
     match journals.last() {
-        Some((0, path)) => Journal::read(0, path).map(|first| first.intact_bytes > 0 || first.has_tail()),
+        Some((0, path)) => {
+            Journal::read(0, path.clone()).map(|first| !first.seqnos.is_empty() || first.has_tail())
+        }
         newest => Ok(newest.is_some()),
     }
 }
@@ -142,12 +139,13 @@ fn check_keyspaces(db: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn damaged(id: u64, journal: &Journal) -> io::Error {
+fn damaged(journal: &Journal) -> io::Error {
     let message = format!(
-        "the database's journal {id}.jnl is damaged near byte {} (if this directory was copied in several \
+        "the database's journal {}.jnl is damaged near byte {} (if this directory was copied in several \
          passes, the file may be left from an earlier one: repeat the last pass with `rsync -aS --delete \
          --checksum`)",
-        journal.intact_bytes
+        journal.id,
+        journal.intact_bytes()
     );
     io::Error::new(ErrorKind::InvalidData, LostWrites(message))
 }

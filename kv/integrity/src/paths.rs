@@ -7,16 +7,23 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Access, access};
 
+/// The kind of every error that mounting a disk may cure. That can happen by itself, so a server may be restarted.
+pub const UNMOUNTED: ErrorKind = ErrorKind::NotConnected;
+
 /// Returns whether `path` exists. Unlike [`Path::exists`], it returns `false` only if the file is certainly absent.
 ///
 /// # Errors
 /// The file system fails, or `path` leads through a link whose target is missing
-/// ([`ErrorKind::InvalidInput`]). The error names the file.
+/// ([`UNMOUNTED`]). The error names the file.
 pub fn exists(path: &Path) -> io::Result<bool> {
     let error = match fs::symlink_metadata(path) {
         Ok(file) if !file.is_symlink() || path.try_exists()? => return Ok(true),
         Ok(_) => {
-            return Err(misplaced(path, "is a link to a missing file: mount its disk, or correct the link"));
+            let message = format!(
+                "{} is a link to a missing file: mount its disk, or correct the link",
+                path.display()
+            );
+            return Err(io::Error::new(UNMOUNTED, message));
         }
         Err(error) => error,
     };
@@ -79,9 +86,7 @@ pub(crate) fn check_names(dir: &Path, is_expected: impl Fn(&str) -> bool) -> io:
 }
 
 pub(crate) fn unexpected(path: &Path) -> io::Error {
-    misplaced(path, "does not belong to the database: move it away, and start again")
-}
-
-fn misplaced(path: &Path, description: &str) -> io::Error {
-    io::Error::new(ErrorKind::InvalidInput, format!("{} {description}", path.display()))
+    let message =
+        format!("{} does not belong to the database: move it away, and start again", path.display());
+    io::Error::new(ErrorKind::InvalidInput, message)
 }

@@ -97,7 +97,7 @@ impl Commits {
 
 /// As long as a keyspace has this `version`, which is the number of its list of tables, the journals hold `batches`
 /// batches whose sequence numbers are in `seqnos`. The first has a write that the keyspace's tables lack, and fjall
-/// deletes journals only in order.
+/// deletes journals only in order. In any version, the keyspace has flushed all batches before `seqnos`.
 pub(crate) struct Requirement {
     keyspace: u64,
     version: u64,
@@ -106,6 +106,15 @@ pub(crate) struct Requirement {
 }
 
 impl Requirement {
+    pub(crate) fn needs_batches(&self) -> bool {
+        self.batches > 0
+    }
+
+    /// Returns whether this says that `keyspace` has flushed the batch `seqno`.
+    pub(crate) fn has_flushed(&self, keyspace: u64, seqno: u64) -> bool {
+        self.keyspace == keyspace && seqno < self.seqnos.start
+    }
+
     /// Returns the number of required batches that are not among `seqnos`.
     pub(crate) fn missing_batches(&self, seqnos: &[u64]) -> u64 {
         self.batches.saturating_sub(seqnos.iter().filter(|seqno| self.seqnos.contains(seqno)).count() as u64)
@@ -113,7 +122,7 @@ impl Requirement {
 }
 
 /// Returns the id of the newest journal that is known to have a synced batch, and the requirements of the database in
-/// `db` that have not lapsed. They are 0 and empty if the file is missing or invalid.
+/// `db`. One that has lapsed needs no batches. They are 0 and empty if the file is missing or invalid.
 pub(crate) fn read(db: &Path) -> io::Result<(u64, Vec<Requirement>)> {
     let bytes = match fs::read(db.join(FILE)) {
         // The file may belong to root, after `sudo tinykv-ctl inspect`.
@@ -133,9 +142,8 @@ pub(crate) fn read(db: &Path) -> io::Result<(u64, Vec<Requirement>)> {
             Err(error) if error.kind() == ErrorKind::NotFound => continue,
             current => current?,
         };
-        if batches > 0 && current.starts_with(&version.to_le_bytes()) {
-            requirements.push(Requirement { keyspace, version, seqnos: first..end, batches });
-        }
+        let batches = if current.starts_with(&version.to_le_bytes()) { batches } else { 0 };
+        requirements.push(Requirement { keyspace, version, seqnos: first..end, batches });
     }
     Ok((journal, requirements))
 }
@@ -176,12 +184,15 @@ impl Unflushed {
             let unchanged = self.required.remove(&id).filter(|(required_at, _)| *required_at == version);
             let active = synced.memtables.get(&id).copied();
             let active = active.filter(|(memtable, _)| *memtable == keyspace.tree.active_memtable().id());
-            fields.extend(match unchanged.or(active) {
+            // A sealed memtable has earlier batches. Its flush will end this version.
+            let (is_flushing, end) = (keyspace.tree.sealed_memtable_count() > 0, synced.last_seqnos.end);
+            fields.extend(match unchanged.or(active.filter(|_| !is_flushing)) {
                 Some((_, first)) => {
                     self.required.insert(id, (version, first));
-                    [id, version, first.seqno, synced.last_seqnos.end, synced.count - first.index]
+                    [id, version, first.seqno, end, synced.count - first.index]
                 }
-                None => [id, version, 0, 0, 0],
+                None if is_flushing => [id, version, 0, 0, 0],
+                None => [id, version, end, end, 0],
             });
         }
         // Listing the journals would slow every sync. The next one is deleted only after a flush, so none is missed.

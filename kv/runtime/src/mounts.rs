@@ -3,9 +3,13 @@
 
 use std::ffi::OsString;
 use std::fs;
-use std::io::{self, ErrorKind};
+use std::io;
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Component, Path, PathBuf};
+
+pub use integrity::UNMOUNTED;
+
+use crate::program::format_error_chain;
 
 /// The folder of the mount units that an administrator has written for systemd.
 const MOUNT_UNITS: &str = "/etc/systemd/system";
@@ -15,9 +19,41 @@ const MOUNT_UNITS: &str = "/etc/systemd/system";
 /// Linux is checked.
 ///
 /// # Errors
-/// [`ErrorKind::InvalidInput`], which names the mount point.
+/// [`UNMOUNTED`], which names the mount point.
 pub fn check_mounted(path: &Path) -> io::Result<()> {
-    let Ok(mounted) = fs::read("/proc/self/mounts") else { return Ok(()) };
+    let Some((point, list)) = find_unmounted(path) else { return Ok(()) };
+    let (path, point, list) = (resolve(path), point.display(), list.display());
+    let message = format!(
+        "will not create {}, because {point} is not mounted: mount its disk, or remove it from {list} to use the \
+         directory without one",
+        path.display()
+    );
+    Err(io::Error::new(UNMOUNTED, message))
+}
+
+/// Returns `error`, as one of the kind [`UNMOUNTED`] if the disk of one of `paths` is not mounted. Whatever the error
+/// is, mounting that disk may cure it, and a restart creates no new database meanwhile.
+pub fn blame_unmounted(error: anyhow::Error, paths: &[impl AsRef<Path>]) -> anyhow::Error {
+    let cause = |path: &Path| match find_unmounted(path) {
+        Some((point, _)) => Some(format!("{} is not mounted: mount its disk", point.display())),
+        None => integrity::exists(path).err().filter(is_unmounted).map(|error| error.to_string()),
+    };
+    if error.chain().any(|cause| cause.downcast_ref().is_some_and(is_unmounted)) {
+        return error;
+    }
+    match paths.iter().find_map(|path| cause(path.as_ref())) {
+        Some(cause) => io::Error::new(UNMOUNTED, format!("{}; {cause}", format_error_chain(&error))).into(),
+        None => error,
+    }
+}
+
+fn is_unmounted(error: &io::Error) -> bool {
+    error.kind() == UNMOUNTED
+}
+
+/// Returns a mount point above `path` that is not mounted, and the file that lists it.
+fn find_unmounted(path: &Path) -> Option<(PathBuf, PathBuf)> {
+    let mounted = fs::read("/proc/self/mounts").ok()?;
     let (mounted, path) = (mount_points(&mounted), resolve(path));
     // A mount hides the mount points above it. In a chroot, the root directory is not among the mounts.
     let depth = |point: &PathBuf| point.components().count();
@@ -25,17 +61,7 @@ pub fn check_mounted(path: &Path) -> io::Result<()> {
     // A mounted file system is not accessed, because it may hang.
     let unmounted = listed().into_iter().filter(|(point, _)| !mounted.contains(point));
     let mut unmounted = unmounted.map(|(point, list)| (resolve(&point), list));
-    let Some((point, list)) =
-        unmounted.find(|(point, _)| path.starts_with(point) && depth(point) > mounted_depth)
-    else {
-        return Ok(());
-    };
-    let (path, point, list) = (path.display(), point.display(), list.display());
-    let message = format!(
-        "will not create {path}, because {point} is not mounted: mount its disk, or remove it from {list} to use the \
-         directory without one"
-    );
-    Err(io::Error::new(ErrorKind::InvalidInput, message))
+    unmounted.find(|(point, _)| path.starts_with(point) && depth(point) > mounted_depth)
 }
 
 /// Returns the mount points that the system lists, each with the file that does.

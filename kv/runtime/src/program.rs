@@ -169,7 +169,7 @@ pub fn exit_with(program: &str, outcome: anyhow::Result<()>, status: u8) -> Exit
 }
 
 /// Formats an error with its causes, and skips any cause whose text is already included.
-fn format_error_chain(error: &anyhow::Error) -> String {
+pub(crate) fn format_error_chain(error: &anyhow::Error) -> String {
     let mut reason = error.to_string();
     for cause in error.chain().skip(1).map(ToString::to_string) {
         if !reason.contains(&cause) {

@@ -3,8 +3,8 @@
 //! A standalone store in a replica's directory would change that replica behind Raft's back. So the file
 //! `purpose` records the use and the format version, and is checked before any database is opened or created.
 
-use std::fs;
 use std::path::Path;
+use std::{fs, io};
 
 use anyhow::{Context, Result, bail};
 use kv::engine::Engine;
@@ -14,7 +14,7 @@ use runtime::disk::{
     DIRECTORY_FORMAT, KV_DIR, PURPOSE_FILE, RAFT_DIR, SNAP_DIR, check_format, deny_other_users, exists,
     replace_file,
 };
-use runtime::mounts::check_mounted;
+use runtime::mounts::{UNMOUNTED, check_mounted};
 
 /// The text that the file [`PURPOSE_FILE`] starts with if the directory belongs to a store of a cluster. The
 /// format version follows it.
@@ -91,7 +91,9 @@ fn check_databases(path: &Path, is_standalone: bool) -> Result<()> {
                 true => format!("delete {} to start without data", path.join(PURPOSE_FILE).display()),
                 false => "replace the store if the database is lost (docs/src/recover-store.md)".to_owned(),
             };
-            bail!("the database in {} is missing: mount its disk, or {remedy}", database.display());
+            let message =
+                format!("the database in {} is missing: mount its disk, or {remedy}", database.display());
+            bail!(io::Error::new(UNMOUNTED, message));
         }
     }
     Ok(())

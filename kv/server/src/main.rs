@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Parser;
+use runtime::mounts::blame_unmounted;
 use runtime::program::{self, Signals};
 use server::config::Config;
 
@@ -138,7 +139,8 @@ fn serve(config: Config) -> Result<()> {
     runtime::disk::create_files_privately();
     program::stop_on_stdin_eof();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let result = runtime.block_on(run(config));
+    let folders = ["kv/data/db", "raft/data/db", "snap"].map(|name| config.server.path.join(name));
+    let result = runtime.block_on(run(config)).map_err(|error| blame_unmounted(error, &folders));
     // Tasks that are still blocked on the disk or the scheduler must not delay the exit.
     runtime.shutdown_background();
     result

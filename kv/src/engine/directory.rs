@@ -101,7 +101,7 @@ impl Directory {
                 let problem = "it holds no database: mount its disk, or remove it to start without data";
                 return Err(convert_io_error(
                     &self.path.join(DATA),
-                    io::Error::new(ErrorKind::InvalidInput, problem),
+                    io::Error::new(integrity::UNMOUNTED, problem),
                 ));
             }
             Err(error) if error.kind() == ErrorKind::NotFound => return Err(corrupt("the file is missing")),

@@ -24,13 +24,13 @@ use std::io::{self, ErrorKind};
 use std::iter;
 use std::ops::Bound;
 use std::panic;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
 use bytes::Bytes;
 use fjall::config::PartitioningPolicy;
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode, Readable, SeqNo};
-use integrity::{Commits, LostWrites, SyncMark};
+use integrity::{AcceptedLoss, Commits, LostWrites, SyncMark};
 
 use self::arena::Arena;
 use self::backpressure::ENTRY_OVERHEAD_BYTES;
@@ -142,12 +142,12 @@ impl FjallEngine {
         Ok(FjallEngine(Arc::new(open(directory, options.worker_threads.max(1))?)))
     }
 
-    /// Lets the closed engine at `path` open without the synced writes that it has lost. Returns the folder with a
-    /// copy of its journals from before, or `None` if it has lost no write.
+    /// Lets the closed engine at `path` open without the synced writes that it has lost. Returns `None` if it has
+    /// lost no write.
     ///
     /// # Errors
     /// As [`FjallEngine::open`], if the engine is in use or has other damage.
-    pub fn accept_loss(path: &Path, cfs: &[Cf]) -> Result<Option<PathBuf>> {
+    pub fn accept_loss(path: &Path, cfs: &[Cf]) -> Result<Option<AcceptedLoss>> {
         let create_db = |db: &Path| create_database(path, db, cfs, &FjallOptions::default()).map(drop);
         let (directory, _) = Directory::open_or_create(path, cfs, create_db)?;
         integrity::accept_loss(&directory.db(), path).map_err(|error| convert_check_error(path, error))

@@ -21,9 +21,11 @@ use client::{Client, Options};
 use runtime::tls::{Expiry, Security};
 use runtime::units::Unit;
 
+use crate::accept_loss::accept_loss;
 use crate::input::InputLimit;
-use crate::inspect::{accept_loss, clear_corruption_mark, inspect};
+use crate::inspect::{clear_corruption_mark, inspect};
 use crate::key_format::show_or_set;
+use crate::owner::keeping_owner;
 use crate::show::{Printer, is_broken_pipe};
 use crate::{outcome, tuning};
 use output::Output;
@@ -166,19 +168,15 @@ async fn run(flags: Flags) -> Result<ExitCode> {
     let options = Options { timeout, ..Options::default() };
     let connect = async || anyhow::Ok(Client::connect_with(&flags.scheduler, options, security()?).await?);
     match flags.command {
-        Command::Inspect { path, entries } => printer.out().write_all(inspect(&path, entries)?.as_bytes())?,
+        Command::Inspect { path, entries } => {
+            printer.out().write_all(keeping_owner(&path, |path| inspect(path, entries))?.as_bytes())?
+        }
         Command::Unhalt { path, region } => {
-            clear_corruption_mark(&path, region)?;
+            keeping_owner(&path, |path| clear_corruption_mark(path, region))?;
             printer
                 .done(&format!("the replica of region {region} rejoins its region when the store starts"))?;
         }
-        Command::AcceptLoss { path } => printer.done(&match accept_loss(&path)? {
-            Some(copy) => format!(
-                "the store can start, without the writes that it has lost. {} has its journals as they were",
-                copy.display()
-            ),
-            None => "the store's journals have lost no writes".to_owned(),
-        })?,
+        Command::AcceptLoss { path } => printer.done(&keeping_owner(&path, accept_loss)?)?,
         Command::Playground(args) => {
             crate::playground::run(args, &playground_scheduler(&flags.scheduler, &security()?)?, flags.json)
                 .await?

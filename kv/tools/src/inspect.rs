@@ -79,29 +79,12 @@ pub fn clear_corruption_mark(path: &Path, region_id: u64) -> Result<()> {
     Ok(set_corruption_mark(&*kv, region_id, false)?)
 }
 
-/// Lets the stopped standalone store at `path` start without the writes that its journals have lost. Returns whether
-/// it had lost any.
-///
-/// # Errors
-/// The directory holds no standalone store, is in use, or has other damage.
-pub fn accept_loss(path: &Path) -> Result<Option<PathBuf>> {
-    let kvdb = find_kvdb(path)?;
-    if exists(&path.join(RAFT_DIR))? || exists(&path.join(SNAP_DIR))? {
-        bail!(
-            "{} belongs to a store of a cluster, whose vote could make the other stores lose the same writes: \
-             replace the store (docs/src/recover-store.md)",
-            path.display()
-        );
-    }
-    Ok(FjallEngine::accept_loss(&kvdb, &Cf::ALL)?)
-}
-
 fn open_kvdb(path: &Path) -> Result<Arc<dyn Engine>> {
     open(&find_kvdb(path)?, &Cf::ALL)
 }
 
 /// Checks that `path` is a store's directory in a known format, and returns the path of its kvdb.
-fn find_kvdb(path: &Path) -> Result<PathBuf> {
+pub(crate) fn find_kvdb(path: &Path) -> Result<PathBuf> {
     check_format(path)?;
     // Opening would create a missing database.
     if !exists(&path.join(KV_DIR).join("data"))? {

@@ -11,6 +11,8 @@
 //! | `recovery` | forced recovery after regions have lost a majority |
 //! | [`backup`] | backup, restore and verification of all data of a cluster |
 //! | [`inspect`] | describes the directory of a stopped store |
+//! | `accept_loss` | lets a standalone store start after it has lost writes |
+//! | `owner` | gives the files that those commands create to the store's user |
 //! | `prompt` | transactions from a terminal or a script |
 //! | [`demo`], [`bank`] | the program `tinykv-demo`, and its transactional workload |
 //! | `playground` | `tinykv-ctl playground`, a persistent local cluster |
@@ -25,6 +27,7 @@ macro_rules! eprintln {
     };
 }
 
+mod accept_loss;
 pub mod backup;
 pub mod bank;
 pub mod ctl;
@@ -34,6 +37,7 @@ pub mod inspect;
 mod key_format;
 pub mod local;
 mod outcome;
+mod owner;
 mod playground;
 mod prompt;
 mod recovery;

@@ -4,6 +4,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Result;
+use runtime::mounts::blame_unmounted;
 use runtime::program::{self, Signals};
 use runtime::tls::Security;
 use scheduler_server::flags::{CommandLine, Flags, NAME};
@@ -27,7 +28,7 @@ fn serve(flags: Flags, security: Security) -> Result<()> {
     let result = runtime.block_on(run(Options { security, ..flags.options() }, flags.rebuild));
     // A task that is blocked on the disk must not keep the process alive.
     runtime.shutdown_background();
-    result
+    result.map_err(|error| blame_unmounted(error, flags.path.as_slice()))
 }
 
 async fn run(mut options: Options, rebuild: Option<String>) -> Result<()> {

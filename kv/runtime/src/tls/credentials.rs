@@ -310,7 +310,10 @@ fn read(path: &Path, description: &str) -> Result<Vec<u8>> {
     let (mut bytes, name) = (Vec::new(), path.display());
     let length = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes));
     let length = length.map_err(|error| {
-        anyhow!("cannot read the {description} {name}: {error}. Check the path and the file's permissions")
+        let error = anyhow!(
+            "cannot read the {description} {name}: {error}. Check the path and the file's permissions"
+        );
+        crate::mounts::blame_unmounted(error, &[path])
     })?;
     ensure!((length as u64) < FILE_BYTES_MAX, "{name} is too large for a {description}: check the path");
     Ok(bytes)

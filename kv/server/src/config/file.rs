@@ -44,7 +44,8 @@ impl Config {
     pub fn read(path: &Path) -> Result<Config> {
         let mut bytes = Vec::new();
         let length = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
-        let length = length.with_context(|| format!("cannot read the configuration {}", path.display()))?;
+        let length = length.with_context(|| format!("cannot read the configuration {}", path.display()));
+        let length = length.map_err(|error| runtime::mounts::blame_unmounted(error, &[path]))?;
         ensure!(
             length as u64 <= FILE_BYTES_MAX,
             "{} has more than 1 MiB, so it is not a configuration",

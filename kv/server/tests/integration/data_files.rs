@@ -1,5 +1,12 @@
 //! Tests how the servers start on data that has a foreign, unreachable, inaccessible or shortened file.
 
+use std::sync::Arc;
+
+use kv::engine::{Cf, FjallEngine};
+use kv::storage::StandaloneStorage;
+use kv::txn::commands;
+use kv::txn::mvcc::{Kind, Lock, MvccReader, MvccTxn, Write};
+
 use crate::support::assert_contains;
 use crate::support::site::{Site, until};
 
@@ -55,7 +62,9 @@ impl Server {
         });
         if has_exited {
             let (status, output) = site.wait_for_exit("server");
-            assert_eq!(status.code(), Some(2), "{output}");
+            // A disk may be mounted later, so a service manager must restart the server.
+            let expected = if output.contains("mount its disk") { 1 } else { 2 };
+            assert_eq!(status.code(), Some(expected), "{output}");
             return Err(output);
         }
         site.run(&self.check).unwrap();
@@ -199,7 +208,7 @@ fn accepting_the_loss_cuts_a_damaged_journal_and_keeps_a_copy() {
     server.run("cp $db/0.jnl before.jnl");
     assert_contains(&server.start("").unwrap_err(), &["is damaged near byte", "accept-loss"]);
     let output = server.site.run("tinykv-ctl accept-loss store").unwrap();
-    assert_contains(&output, &["can start", "store/kv/before-loss-1"]);
+    assert_contains(&output, &["can start", "store/kv/before-loss-1", "intact batches dropped: 1"]);
     server.run("cmp before.jnl store/kv/before-loss-1/0.jnl");
     server.check = format!("{STORE_CTL} get key && ! {STORE_CTL} get last && {STORE_CTL} put new value");
     server.start("").unwrap();
@@ -210,6 +219,46 @@ fn accepting_the_loss_cuts_a_damaged_journal_and_keeps_a_copy() {
     server.check = format!("{STORE_CTL} put new value");
     server.start("").unwrap();
     server.run("cmp before.jnl store/kv/before-loss-1/0.jnl");
+}
+
+#[test]
+fn accepting_the_loss_names_the_keys_that_have_lost_a_value_and_makes_them_readable() {
+    let site = Site::new();
+    let open = || Arc::new(FjallEngine::open(site.path("store/kv"), &Cf::ALL).unwrap());
+    let storage = StandaloneStorage::new(open());
+    // Each column family reaches its tables at another time, so a lost batch may survive in some of them.
+    let reader = storage.reader();
+    let mut txn = MvccTxn::new(MvccReader::new(&reader), 5);
+    let lock = Lock { primary: "stale".into(), ts: 5, ttl_ms: 1, kind: Kind::Put, short_value: None };
+    txn.put_write(b"committed", 2, &Write { kind: Kind::Put, start_ts: 1, short_value: Some("old".into()) });
+    for key in ["committed", "stale"] {
+        txn.put_write(key.as_bytes(), 6, &Write { kind: Kind::Put, start_ts: 5, short_value: None });
+    }
+    ["locked", "stale"].into_iter().for_each(|key| txn.put_lock(key.as_bytes(), &lock));
+    txn.put_value(b"stale", "new".into());
+    storage.write(txn.into_modifies()).unwrap();
+    drop((reader, storage));
+
+    let output = site.run("tinykv-ctl accept-loss store").unwrap();
+    assert!(output.contains("\ncommitted\nlocked\n") && !output.contains("stale"), "{output}");
+    let reader = StandaloneStorage::new(open()).reader();
+    let reader = MvccReader::new(&reader);
+    assert_eq!(commands::get(reader, b"committed", 9).unwrap(), None);
+    assert_eq!(commands::get(reader, b"stale", 9).unwrap().unwrap(), "new");
+    assert_eq!(reader.get_lock(b"locked").unwrap().unwrap().kind, Kind::Delete);
+}
+
+#[test]
+fn files_that_root_creates_in_a_stopped_store_belong_to_its_owner() {
+    if !rustix::process::getuid().is_root() {
+        return launcher::skip("it needs root");
+    }
+    let server = Server::store();
+    server.run("rm $db/0.jnl; chown -R 4321:4321 store");
+    for command in ["accept-loss", "inspect"] {
+        server.run(&format!("tinykv-ctl {command} store"));
+        assert_eq!(server.site.run("find store ! -user 4321 -o ! -group 4321").unwrap(), "", "{command}");
+    }
 }
 
 #[cfg(target_os = "linux")]
@@ -235,13 +284,26 @@ fn no_database_is_created_below_a_listed_mount_point_that_is_not_mounted() {
         format!("{store} --path split"),
         "tinyscheduler-server --addr 127.0.0.1:2379 --path link/scheduler".to_owned(),
         "tinykv-ctl playground --dir link/playground".to_owned(),
+        format!("{store} --config link/store.toml"),
+        format!("{store} --path new --cacert link/ca.pem --cert link/store.pem --key link/key.pem"),
+        "tinyscheduler-server --path new --cacert link/ca.pem --cert link/store.pem --key link/key.pem"
+            .to_owned(),
     ] {
         site.spawn("server", &command);
-        site.expect_failure("server", "mount its disk");
+        site.expect_exit("server", if command.contains("playground") { 2 } else { 1 }, "mount its disk");
         assert_eq!(site.run("ls -A 'my disk'; ! test -e split").unwrap(), "", "{command}");
     }
     site.spawn("server", &format!("{standalone} spare"));
     site.expect_log("server", &format!("creating a new, empty database in {root}/spare/kv"));
     site.start_scheduler("");
     site.expect_log("scheduler", "creating a new, empty database");
+
+    // The disks of both servers vanish. A restart cannot create a new database there, so it is safe.
+    site.expect_log("server", "listens on");
+    site.expect_log("scheduler", "listens on");
+    site.run(&format!(
+        "printf 'UUID=3 {root}/%s ext4 nofail\\n' spare data >>fstab; mv spare data 'my disk'"
+    ))
+    .unwrap();
+    ["server", "scheduler"].into_iter().for_each(|name| site.expect_exit(name, 1, "is not mounted"));
 }

@@ -45,12 +45,12 @@ fn systemd_units_restart_only_after_transient_errors() {
     )
     .unwrap();
     site.start_scheduler("");
+    assert!(is_restarted(&mut site, &format!("{STORE} --path half"), "half/raft is missing: mount its disk"));
     for (command, reason) in [
         (format!("{STORE} --path data/store1"), "belongs to cluster"),
         (format!("{STORE} --path scheduler"), "belongs to a scheduler"),
         (format!("{STORE} --path newer-store"), "use a newer release"),
         (format!("{STORE} --path foreign"), "is not a data directory"),
-        (format!("{STORE} --path half"), "half/raft is missing"),
         (format!("{STORE} --path file"), "cannot use the directory"),
         (format!("{STORE} --path unmarked --standalone"), "belongs to a store of a cluster"),
         (format!("{STORE} --config missing.toml"), "cannot read the configuration"),

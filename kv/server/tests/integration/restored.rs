@@ -58,7 +58,7 @@ fn a_store_that_has_lost_writes_refuses_to_start() {
         // Twice, because the first attempt must not make the directory look right.
         for _ in 0..2 {
             site.spawn_store(2);
-            site.expect_failure("store2", reason);
+            site.expect_exit("store2", if reason.contains("mount its disk") { 1 } else { 2 }, reason);
         }
         site.run("rm -r data/store2; cp -R newest data/store2").unwrap();
     }

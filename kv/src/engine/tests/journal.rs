@@ -171,7 +171,7 @@ fn accepting_a_loss_keeps_the_batches_before_any_damaged_byte() {
             fs::write(copy.path().join("data/db").join(name), &journal).unwrap();
             later.inspect(|later| fs::write(copy.path().join("data/db").join(later), "").unwrap());
             let kept = FjallEngine::accept_loss(copy.path(), &[Cf::Default]).unwrap().unwrap();
-            assert_eq!(fs::read(kept.join(name)).unwrap(), journal);
+            assert_eq!(fs::read(kept.copy.join(name)).unwrap(), journal);
             let engine = FjallEngine::open(copy.path(), &[Cf::Default]).unwrap();
             let count = engine.get(Cf::Default, &[0]).unwrap().map_or(0, |counter| counter[0]);
             assert_eq!(usize::from(count), byte / image.batch_bytes, "byte {byte} of {name}");

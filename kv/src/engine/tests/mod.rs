@@ -8,6 +8,7 @@ mod crash;
 mod directory;
 mod health;
 mod journal;
+mod loss;
 mod low_space;
 mod mirror;
 mod resources;

@@ -234,13 +234,18 @@ impl Site {
     /// Waits until a server exits with an error that needs an administrator, and checks that its last lines
     /// contain `reason`.
     pub fn expect_failure(&mut self, name: &str, reason: &str) {
+        self.expect_exit(name, 2, reason);
+    }
+
+    /// Waits until a program exits with the status `code`, and checks that its last lines contain `reason`.
+    pub fn expect_exit(&mut self, name: &str, code: i32, reason: &str) {
         let process = self.running.get_mut(name).unwrap();
         let status =
             until(&format!("{name} ends"), || process.child.try_wait().unwrap().ok_or("it runs".to_owned()));
         self.running.remove(name);
         let log = self.log(name);
         let has_reason = log.lines().rev().take(3).any(|line| line.contains(reason));
-        assert!(status.code() == Some(2) && has_reason, "{status}\n{log}");
+        assert!(status.code() == Some(code) && has_reason, "{status}\n{log}");
     }
 
     /// The log of a process, over all its starts.
@@ -308,9 +313,14 @@ impl Site {
     /// They run in order, and prompts are answered with "yes". A block of commands that fails is retried,
     /// because a server may still be starting. Returns the output of the commands.
     pub fn follow(&mut self, page: &str, heading: &str) -> String {
+        self.follow_on("monday", page, heading)
+    }
+
+    /// Like [`Site::follow`], with `day` in place of the page's `monday`.
+    pub fn follow_on(&mut self, day: &str, page: &str, heading: &str) -> String {
         let text =
             fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/src").join(page));
-        let text = text.unwrap();
+        let text = text.unwrap().replace("monday", day);
         let section =
             text.split("\n## ").find(|section| section.starts_with(&format!("{heading}\n"))).unwrap();
         let blocks: Vec<&str> =
