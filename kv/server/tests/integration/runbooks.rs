@@ -129,12 +129,15 @@ fn a_scheduler_and_a_store_that_both_started_empty_are_recovered() {
     let mut site = start_filled_cluster();
     ["store3", "scheduler"].into_iter().for_each(|name| site.kill(name));
     site.run("rm -r data/scheduler data/store3").unwrap();
-    site.start_scheduler("");
-    site.spawn_store(3);
-    expect_problem(&site, "rejects the stores [1, 2]", "tinykv_scheduler_foreign_stores 2");
-    expect_problem(&site, "move their directories away", "tinykv_scheduler_foreign_stores 2");
-    ["store3", "scheduler"].into_iter().for_each(|name| site.kill(name));
-    site.follow("recover-scheduler.md", "A store has lost its disk too");
+    for _ in 0..2 {
+        site.start_scheduler("");
+        site.spawn_store(3);
+        site.expect_stores(1);
+        expect_problem(&site, "rejects the stores [1, 2]", "tinykv_scheduler_foreign_stores 2");
+        expect_problem(&site, "move their directories away", "tinykv_scheduler_foreign_stores 2");
+        ["store3", "scheduler"].into_iter().for_each(|name| site.kill(name));
+        site.follow("recover-scheduler.md", "A store has lost its disk too");
+    }
     site.start_scheduler("--rebuild 127.0.0.1:20161");
     expect_problem(&site, "tinykv-ctl confirm-missing 3`", "tinykv_scheduler_rebuilding 1");
     site.follow("recover-scheduler.md", "Stores that are missing");
@@ -358,16 +361,19 @@ fn a_range_without_any_replica_starts_empty_while_the_scheduler_is_lost_too() {
 #[test]
 fn a_lost_cluster_is_restored_from_a_backup() {
     let mut site = start_filled_cluster();
-    site.follow("backup.md", "Back up");
-    site.follow("backup.md", "Verify");
+    for day in ["monday", "tuesday"] {
+        site.put_letters(day);
+        site.follow_on(day, "backup.md", "Back up");
+        site.follow_on(day, "backup.md", "Verify");
+    }
     ["store1", "store2", "store3", "scheduler"].into_iter().for_each(|name| site.kill(name));
     site.run("rm -r data").unwrap();
     site.start_scheduler("--replicas 1");
     site.start_store(1);
     let new_scheduler = site.address(2379).to_owned();
     site.set_address(2479, &new_scheduler);
-    site.follow("backup.md", "Restore");
-    site.expect_letters("1");
+    site.follow_on("tuesday", "backup.md", "Restore");
+    site.expect_letters("tuesday");
 }
 
 #[test]
@@ -378,10 +384,18 @@ fn a_standalone_store_is_restored_from_its_backup() {
     site.ctl(&format!("{ctl} put a 1"));
     let rejection = site.run(&format!("tinykv-ctl {ctl} backup backups/online")).unwrap_err();
     assert!(rejection.contains("backup.md#back-up-a-standalone-store"), "{rejection}");
-    site.stop("store");
-    site.follow("backup.md", "Back up a standalone store");
-    site.run("rm -r data/single/kv/data/db/keyspaces").unwrap();
-    site.follow("backup.md", "Restore a standalone store");
-    site.spawn("store", store);
-    assert_eq!(site.ctl(&format!("{ctl} scan")), "a\t1\n");
+    for day in ["monday", "tuesday"] {
+        site.ctl(&format!("{ctl} put a {day}"));
+        site.stop("store");
+        site.follow("backup.md", "Back up a standalone store");
+        site.spawn("store", store);
+    }
+    for _ in 0..3 {
+        site.ctl(&format!("{ctl} put b later"));
+        site.stop("store");
+        site.run("rm -r data/single/kv/data/db/keyspaces").unwrap();
+        site.follow("backup.md", "Restore a standalone store");
+        site.spawn("store", store);
+        assert_eq!(site.ctl(&format!("{ctl} scan")), "a\ttuesday\n");
+    }
 }

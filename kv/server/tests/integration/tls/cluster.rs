@@ -113,10 +113,14 @@ fn the_guide_turns_on_tls_in_an_existing_cluster_and_renews_a_certificate() {
     let get = "get old --ca-path certs/ca.pem --cert-path certs/client.pem --key-path certs/client-key.pem";
     assert_eq!(site.ctl(get), "data\n");
 
-    site.follow("security.md", "Renew certificates");
-    until("the servers use the new certificate", || {
-        site.ctl(get);
+    for _ in 0..2 {
         // The servers are children of the second script.
-        Some(site.log("script1")).filter(|log| !log.contains("reloaded the TLS")).map_or(Ok(()), Err)
-    });
+        let reloads = |site: &Site| site.log("script1").matches("reloaded the TLS").count();
+        let before = reloads(&site);
+        site.follow("security.md", "Renew certificates");
+        until("the servers use the new certificate", || {
+            site.ctl(get);
+            if reloads(&site) > before { Ok(()) } else { Err(site.log("script1")) }
+        });
+    }
 }
