@@ -128,7 +128,7 @@ step_plan() {
 step_grades() {
   has_file labs/grader || return 0
   cd "$source"
-  "$stamper" stamp --from 2aa "$work/alice"
+  "${stamp[@]}" --from 2aa "$work/alice"
   rm -rf "$out/grades" "$out/course.key"
   echo 'This key signs a test fixture, and nothing else.' >"$out/course.key"
   grader grade-all 2aa "$work/alice" --key "$out/course.key" --no-jail --out "$work/grades"
@@ -147,9 +147,10 @@ mkdir -p "$cache/course"
 ln -s "$cache/course" "$source/target"
 programs=(tinykv-server tinykv-ctl tinyscheduler-server lab)
 ! has_file labs/grader || programs+=(grader)
-stamper=lab
-! grep -qs '  Stamp {' "$source/labs/staff/src/lib.rs" || stamper=lab-staff
-programs+=("$stamper")
+stamp=(lab stamp)
+! grep -qs '  Stamp {' "$source/labs/staff/src/lib.rs" || stamp=(lab-staff stamp)
+! grep -qs lab-stamp "$source/labs/staff.mk" || stamp=(lab-stamp)
+[ "${stamp[0]}" = lab ] || programs+=("${stamp[0]}")
 build_programs "$commit" "${programs[@]}"
 mkdir -p "$out"
 trap stop_servers EXIT
