@@ -157,7 +157,9 @@ impl KeyFormats {
         Ok(allows(self.cached()) || allows(Box::pin(self.decide_format(requested)).await?))
     }
 
-    async fn decide_format(&self, requested: KeyFormat) -> Result<KeyFormat, Rejection> {
+    /// Returns the current key format. If it is undecided, it is first set from the existing data, or to `requested`
+    /// if there is none.
+    pub(crate) async fn decide_format(&self, requested: KeyFormat) -> Result<KeyFormat, Rejection> {
         // Another store may have decided, or the administrator may have changed the format a moment ago.
         let format = self.refresh().await;
         if format != KeyFormat::Undecided {

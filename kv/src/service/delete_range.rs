@@ -4,7 +4,7 @@
 use bytes::Bytes;
 
 use super::pieces::{BatchLimits, NextBatch, RangeBatch, in_order};
-use crate::codec::{encode_key, split_version};
+use crate::codec::{encode_key, encode_version, split_version};
 use crate::engine::Cf;
 use crate::storage::{KeyRange, Modify, Result};
 use crate::txn::mvcc::{Kind, Lock, Write};
@@ -55,17 +55,26 @@ fn erase_write(key: Bytes, record: Bytes, safe_point: u64) -> Vec<Modify> {
     changes
 }
 
-/// Returns the changes that delete the value of the lock under `key`.
+/// Returns the changes that delete the value of the lock under `key`. A primary lock shows that its transaction has not
+/// committed, so it is rolled back, and the client learns that its write is gone.
 fn erase_lock(key: Bytes, record: Bytes) -> Vec<Modify> {
-    match Lock::decode(record) {
-        Ok(lock) if lock.kind == Kind::Put => {
-            let long_value = lock.short_value.is_none().then(|| delete_long_value(&key, lock.ts));
-            let value = Lock { kind: Kind::Delete, short_value: None, ..lock }.encode();
-            long_value.into_iter().chain([Modify::Put { cf: Cf::Lock, key, value }]).collect()
-        }
-        Ok(_) => Vec::new(),
-        Err(_) => vec![Modify::Delete { cf: Cf::Lock, key }],
+    let Ok(lock) = Lock::decode(record) else { return vec![Modify::Delete { cf: Cf::Lock, key }] };
+    if lock.kind != Kind::Put {
+        return Vec::new();
     }
+    let mut changes = Vec::from_iter(lock.short_value.is_none().then(|| delete_long_value(&key, lock.ts)));
+    if key == encode_key(&lock.primary) {
+        let (version, value) =
+            (encode_version(&lock.primary, lock.ts).into(), Write::rollback(lock.ts).encode());
+        changes.extend([
+            Modify::Delete { cf: Cf::Lock, key },
+            Modify::Put { cf: Cf::Write, key: version, value },
+        ]);
+    } else {
+        let value = Lock { kind: Kind::Delete, short_value: None, ..lock }.encode();
+        changes.push(Modify::Put { cf: Cf::Lock, key, value });
+    }
+    changes
 }
 
 fn delete_long_value(encoded_key: &[u8], start_ts: u64) -> Modify {

@@ -174,7 +174,7 @@ impl KvService {
 
     /// Deletes the values of all versions of the region's keys from `start_key` (inclusive) to `end_key`
     /// (exclusive), prewritten ones too. The deletion is not atomic, and running transactions may find a key gone.
-    /// It changes no transaction's outcome.
+    /// A transaction that has committed stays committed.
     pub fn kv_delete_range(&self, request: DeleteRangeRequest, respond: Callback<DeleteRangeResponse>) {
         let (context, start, end) = (request.context(), request.start_key, request.end_key);
         if request.notify_only || (!end.is_empty() && start >= end) {

@@ -36,8 +36,8 @@ pub(crate) fn accept_loss(path: &Path) -> Result<String> {
     }
     let mut text = match FjallEngine::accept_loss(&kvdb, &Cf::ALL)? {
         Some(loss) => format!(
-            "the store can start, without the writes that it has lost (intact batches dropped: {}). {} has its \
-             journals as they were",
+            "the store can start, without the damaged or missing writes and {} intact batches after them. {} has \
+             its journals as they were",
             loss.dropped_batches,
             loss.copy.display()
         ),

@@ -69,11 +69,11 @@ impl Findings {
 /// safe, because allowing a transaction destroys no data.
 ///
 /// # Errors
-/// A raw request is waiting (`requested` is [`KeyFormat::Raw`]), and a region is unavailable. No guess is
+/// A raw request is waiting, and a region is unavailable. No guess is
 /// safe then, because the request could overwrite transactional data in that region.
 pub(super) async fn cluster(pd: &Pd, requested: KeyFormat) -> Result<Findings> {
     let mut findings = Findings::default();
-    if requested == KeyFormat::Raw {
+    if requested != KeyFormat::Transactional {
         sample_all_regions(pd, &mut findings).await?;
     } else if !matches!(
         tokio::time::timeout(TIMEOUT, sample_all_regions(pd, &mut findings)).await,

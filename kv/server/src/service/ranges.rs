@@ -15,6 +15,8 @@ use crate::key_format::Rejection;
 
 /// The number of keys that one transaction of [`Service::delete_with_transactions`] deletes.
 const KEYS_PER_TRANSACTION: usize = 1024;
+const SLOW_DELETION: &str = "while a backup or another reader holds the GC safe point, a deletion is slower, and waits \
+                             for the locks in its range: see `tinykv-ctl status`";
 
 impl Service {
     /// Deletes a range of transactional keys in one region.
@@ -29,17 +31,16 @@ impl Service {
                 }
                 self.delete_with_transactions(internal_client::new(control.pd()), &request).await.map(Some)
             };
-            match tokio::time::timeout(self.timeout, delete_if_held)
-                .await
-                .unwrap_or_else(|late| Err(late.into()))
-            {
-                Ok(Some(response)) => return Ok(Response::new(response)),
-                Ok(None) => {}
-                Err(error) => {
-                    return reject(Rejection::Unavailable(format!(
-                        "cannot delete the whole range yet: {error}"
-                    )));
-                }
+            let reason = match tokio::time::timeout(self.timeout, delete_if_held).await {
+                Ok(Ok(Some(response))) => return Ok(Response::new(response)),
+                Ok(Ok(None)) => None,
+                Ok(Err(error)) => Some(error.to_string()),
+                Err(_) => Some(SLOW_DELETION.to_owned()),
+            };
+            if let Some(reason) = reason {
+                return reject(Rejection::Unavailable(format!(
+                    "cannot delete the whole range yet: {reason}"
+                )));
             }
         }
         execute(self, self.pools.delete_range(&request), "KvDeleteRange", request, KvService::kv_delete_range)

@@ -21,41 +21,42 @@ use super::views::View;
 
 impl Service {
     pub(super) async fn scan_raw_range(&self, request: RawScanRequest) -> Reply<RawScanResponse> {
-        let skips = self.scan_skips(&request.cf);
-        self.skipping_if(skips, self.pools.scan(&request), "RawScan", request, KvService::raw_scan).await
+        let (claim, pool) = (self.claim_of_scan(&request.cf), self.pools.scan(&request));
+        self.execute_on_raw_keys(claim, pool, "RawScan", request, KvService::raw_scan).await
     }
 
     pub(super) async fn scan_raw_ranges(&self, request: RawBatchScanRequest) -> Reply<RawBatchScanResponse> {
-        let (skips, pool) = (self.scan_skips(&request.cf), self.pools.scan(&request));
-        self.skipping_if(skips, pool, "RawBatchScan", request, KvService::raw_batch_scan).await
+        let (claim, pool) = (self.claim_of_scan(&request.cf), self.pools.scan(&request));
+        self.execute_on_raw_keys(claim, pool, "RawBatchScan", request, KvService::raw_batch_scan).await
     }
 
     pub(super) async fn delete_raw_range(
         &self,
         request: RawDeleteRangeRequest,
     ) -> Reply<RawDeleteRangeResponse> {
-        let (skips, pool) = (is_default(&request.cf), self.pools.delete_range(&request));
-        self.skipping_if(skips, pool, "RawDeleteRange", request, KvService::raw_delete_range).await
+        let (claim, pool) =
+            (is_default(&request.cf).then_some(KeyFormat::Raw), self.pools.delete_range(&request));
+        self.execute_on_raw_keys(claim, pool, "RawDeleteRange", request, KvService::raw_delete_range).await
     }
 
-    /// A backup, a restore and a store's survey of the data must see every stored pair.
-    fn scan_skips(&self, cf: &str) -> bool {
-        self.caller == Caller::Client && is_default(cf)
+    /// A client's scan claims no key format. A backup, a restore and a store must see every stored pair.
+    fn claim_of_scan(&self, cf: &str) -> Option<KeyFormat> {
+        (self.caller == Caller::Client && is_default(cf)).then_some(KeyFormat::Undecided)
     }
 
-    /// Works like [`execute`], but skips the values of transactions if `skips` is set.
+    /// Works like [`execute`], but skips the values of transactions unless `claim` is `None`.
     ///
-    /// This store may not know yet that the cluster allows raw data, or the key format may be undecided. So if a key was
-    /// skipped, the store claims the format for raw data, and executes the request again if that succeeds.
-    async fn skipping_if<R: HasAccess + Clone, A: MeteredResponse>(
+    /// This store's copy of the key format may be outdated or undecided. So if a key was skipped, the store has the
+    /// format decided, by the stored data or else by `claim`. Unless it is transactional, the request runs again.
+    async fn execute_on_raw_keys<R: HasAccess + Clone, A: MeteredResponse>(
         &self,
-        skips: bool,
+        claim: Option<KeyFormat>,
         pool: &Pool,
         name: &str,
         request: R,
         start: fn(&KvService, R, Callback<A>),
     ) -> Reply<A> {
-        if let Some(admission) = self.admission.as_ref().filter(|_| skips)
+        if let (Some(admission), Some(claim)) = (&self.admission, claim)
             && !matches!(admission.formats.cached(), KeyFormat::Raw | KeyFormat::Mixed)
         {
             let has_skipped = Arc::new(AtomicBool::new(false));
@@ -64,9 +65,9 @@ impl Service {
             if !has_skipped.load(Ordering::Relaxed) || response.get_ref().region_error().is_some() {
                 return Ok(response);
             }
-            match admission.formats.claim(KeyFormat::Raw).await {
-                Ok(true) => {}
-                Ok(false) => return Ok(response),
+            match Box::pin(admission.formats.decide_format(claim)).await {
+                Ok(KeyFormat::Transactional) => return Ok(response),
+                Ok(_) => {}
                 Err(rejection) => return reject(rejection),
             }
         }

@@ -208,7 +208,7 @@ fn accepting_the_loss_cuts_a_damaged_journal_and_keeps_a_copy() {
     server.run("cp $db/0.jnl before.jnl");
     assert_contains(&server.start("").unwrap_err(), &["is damaged near byte", "accept-loss"]);
     let output = server.site.run("tinykv-ctl accept-loss store").unwrap();
-    assert_contains(&output, &["can start", "store/kv/before-loss-1", "intact batches dropped: 1"]);
+    assert_contains(&output, &["can start", "store/kv/before-loss-1", "and 1 intact batches"]);
     server.run("cmp before.jnl store/kv/before-loss-1/0.jnl");
     server.check = format!("{STORE_CTL} get key && ! {STORE_CTL} get last && {STORE_CTL} put new value");
     server.start("").unwrap();

@@ -148,6 +148,15 @@ async fn raw_scans_skip_the_values_of_transactions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_raw_scan_leaves_the_key_format_to_the_data() {
+    let mut cluster = Cluster::start(1).await;
+    cluster.client().await.put("", &encode_version(b"a", 5), b"raw").await.unwrap();
+    assert_eq!(cluster.upgrade().await.scan("", b"", b"", 9).await.unwrap().len(), 1);
+    assert_eq!(cluster.key_format().await, KeyFormat::Undecided);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_rejects_splits_at_raw_keys() {
     let cluster = Cluster::start(1).await;
     let mut client = cluster.client().await;

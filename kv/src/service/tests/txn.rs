@@ -168,6 +168,15 @@ fn a_range_deletion_removes_the_records_of_its_keys_up_to_the_safe_point() {
 }
 
 #[test]
+fn a_range_deletion_aborts_a_transaction_whose_uncommitted_primary_key_it_deletes() {
+    let (service, _) = service();
+    call_handler(&service, KvService::kv_prewrite, prewrite(vec![put("k")])).unwrap();
+    call_handler(&service, KvService::kv_delete_range, DeleteRangeRequest::default()).unwrap();
+    let response = call_handler(&service, KvService::kv_commit, commit(vec!["k".into()], 10, 20)).unwrap();
+    assert!(response.error.unwrap().retryable.contains("was rolled back"));
+}
+
+#[test]
 fn prewrite_larger_than_a_raft_entry_is_rejected() {
     let (service, engine) = service();
     let long_put = Mutation { value: vec![7; 9 << 20].into(), ..put("k") };
