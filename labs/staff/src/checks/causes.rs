@@ -23,9 +23,11 @@ struct Cause {
 impl Causes {
     /// Adds the causes in the `log` of the failed `step`. `problem` is the runner's own reason to fail it, such as a hang.
     pub fn add_step(&mut self, step: &str, log: &str, problem: Option<&str>) {
-        let panics = last_panics(log);
-        for panic in &panics {
-            self.add(step, key_of(panic), panic.join("\n"));
+        let panics = panics_by_test(log);
+        for (_, panics) in &panics {
+            // The first panic has the cause, and the last may have the smallest input of a property test.
+            let shown = panics[..1].iter().chain(panics[1..].last());
+            self.add(step, key_of(&panics[0]), Vec::from_iter(shown.flatten().copied()).join("\n"));
         }
         // A test program that a signal has killed reports no panic.
         let mut others =
@@ -56,21 +58,33 @@ impl fmt::Display for Causes {
     }
 }
 
-/// Returns the first lines of the last panic of each thread in `log`. Earlier ones were caught, as they are while
-/// a property test shrinks its input.
-fn last_panics(log: &str) -> Vec<Vec<&str>> {
+/// The first lines of a panic message.
+type Panic<'a> = Vec<&'a str>;
+
+/// Returns the panics in `log`, grouped by the test that has printed them. Where the output is not captured, each
+/// thread counts as a test.
+fn panics_by_test(log: &str) -> Vec<(&str, Vec<Panic<'_>>)> {
     let lines = Vec::from_iter(log.lines());
-    let mut panics: Vec<Vec<&str>> = Vec::new();
-    for (index, first) in lines.iter().enumerate() {
-        let Some(thread) = thread_of(first) else { continue };
+    let (mut tests, mut section) = (Vec::<(&str, Vec<Panic<'_>>)>::new(), None);
+    for (index, line) in lines.iter().copied().enumerate() {
+        if line.starts_with("---- ") && line.ends_with(" stdout ----") {
+            section = Some(line);
+        } else if line.starts_with("test result: ") {
+            section = None;
+        }
+        let Some(thread) = thread_of(line) else { continue };
         let is_message = |line: &&str| {
-            !line.is_empty() && !line.starts_with("note: run with") && thread_of(line).is_none()
+            !line.is_empty()
+                && ["note: run with", "stack backtrace:", "thread '"].iter().all(|end| !line.starts_with(end))
         };
         let rest = lines[index + 1..].iter().copied().take_while(is_message);
-        panics.retain(|panic| thread_of(panic[0]) != Some(thread));
-        panics.push([*first].into_iter().chain(rest).take(PANIC_LINES_SHOWN).collect());
+        let panic = [line].into_iter().chain(rest).take(PANIC_LINES_SHOWN).collect();
+        match (section.unwrap_or(thread), tests.last_mut()) {
+            (test, Some((last, panics))) if test == *last => panics.push(panic),
+            (test, _) => tests.push((test, vec![panic])),
+        }
     }
-    panics
+    tests
 }
 
 /// Returns the thread's name and id if `line` begins a panic message.
@@ -135,10 +149,11 @@ mod tests {
             panic("b", 2, "cannot create /t/.tmpCd: Read-only file system (os error 30)"),
             panic("c", 3, &unwrapped(r#"Full("/t/.tmpEf")"#)),
             panic("d", 4, &unwrapped(r#"Full("/t/.tmpGh/kv")"#)),
+            panic("g", 6, "(os error 30)") + "thread 'parent' (8) panicked at a.rs:7:5:\nthe child failed\n",
             panic("e", 5, &unwrapped("Poisoned")),
             panic("f", 1, &unwrapped("Os { code: 3, kind: Uncategorized }")),
         ];
-        assert_eq!(counts(&log.concat()), [2, 2, 1, 1]);
+        assert_eq!(counts(&log.concat()), [3, 2, 1, 1]);
     }
 
     #[test]
@@ -153,12 +168,12 @@ mod tests {
     }
 
     #[test]
-    fn a_test_that_panics_repeatedly_shows_its_last_panic_among_later_output() {
+    fn a_test_that_panics_repeatedly_shows_its_first_and_last_panic_among_later_output() {
         let log = [panic("a", 1, "abc"), panic("a", 1, "ab"), panic("a", 9, "minimal input: a")].concat();
         let mut causes = Causes::default();
         causes.add_step("tests", &(log + &"test result: ok\n".repeat(100)), None);
-        let expected =
-            "\nCause 1, in the step tests:\nthread 'a' (7) panicked at a.rs:9:5:\nminimal input: a\n";
+        let expected = "\nCause 1, in the step tests:\nthread 'a' (7) panicked at a.rs:1:5:\nabc\n\
+                        thread 'a' (7) panicked at a.rs:9:5:\nminimal input: a\n";
         assert_eq!(causes.to_string(), expected);
     }
 
