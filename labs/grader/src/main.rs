@@ -275,10 +275,10 @@ struct GraderFlags {
 }
 
 impl GraderFlags {
-    /// Returns the seeds that the command line asks for, if it does.
-    fn seeds(&self) -> Result<Option<Seeds>> {
+    /// Returns the seeds that the command line asks for, if it does. `root` is the course.
+    fn seeds(&self, root: &Path) -> Result<Option<Seeds>> {
         let Some(file) = &self.key else { return Ok(self.base.map(Seeds::Open)) };
-        self.sandbox()?.check_private("the key", [&**file])?;
+        self.sandbox()?.check_private(root, "the key", [&**file])?;
         Ok(Some(Seeds::Hidden(Key::read(file)?)))
     }
 
@@ -287,10 +287,16 @@ impl GraderFlags {
     }
 
     /// Checks that no submission can read another one, or the output folder `out`.
-    fn check_class_is_private(&self, input: &Input, download: &Download, out: &Path) -> Result<()> {
+    fn check_class_is_private(
+        &self,
+        root: &Path,
+        input: &Input,
+        download: &Download,
+        out: &Path,
+    ) -> Result<()> {
         let temp_dir = std::env::temp_dir();
         let submissions = input.from.as_deref().into_iter().chain(download.with_code().map(|(_, path)| path));
-        self.sandbox()?.check_private("the work of the class", submissions.chain([out, &temp_dir]))
+        self.sandbox()?.check_private(root, "the work of the class", submissions.chain([out, &temp_dir]))
     }
 
     fn grader(
@@ -428,8 +434,8 @@ fn run(command: Command) -> Result<u8> {
             must_exist(&submission)?;
             let deadline = time_limit.map(|seconds| Instant::now() + Duration::from_secs(seconds.into()));
             let create = if unit_tests { Grader::for_unit_tests } else { Grader::new };
-            let seeds = flags.seeds()?.unwrap_or(Seeds::Open(1));
-            let mut grader = flags.grader(create, &flags.course.root()?, seeds)?;
+            let root = flags.course.root()?;
+            let mut grader = flags.grader(create, &root, flags.seeds(&root)?.unwrap_or(Seeds::Open(1)))?;
             deadline.into_iter().for_each(|deadline| grader.set_deadline(deadline));
             grade::grade(&mut grader, &submission, json.as_deref(), &format)
         }
@@ -500,8 +506,8 @@ fn grade_class(
     if let Some((collection, file)) = collection.as_ref().zip(roster) {
         collection.check_addresses(file)?;
     }
-    flags.check_class_is_private(input, &download, out)?;
-    flags.sandbox()?.check_private("the key", flags.key.as_deref())?;
+    flags.check_class_is_private(&root, input, &download, out)?;
+    flags.sandbox()?.check_private(&root, "the key", flags.key.as_deref())?;
     let seeds = remembered::keep_seeds(
         out,
         &config.target(&course, &flags.target)?.0,
@@ -524,7 +530,7 @@ fn audit_class(flags: &GraderFlags, input: &Input, out: &Path, sample: u8) -> Re
     ResultStore::open(out)?;
     let (root, course, config) = flags.course.load_for(out)?;
     let target = config.target(&course, &flags.target)?.0;
-    let seeds = match flags.seeds()? {
+    let seeds = match flags.seeds(&root)? {
         Some(seeds) => seeds,
         None => {
             say("Without KEY, the audit cannot detect results that were signed again with another key.");
@@ -534,7 +540,7 @@ fn audit_class(flags: &GraderFlags, input: &Input, out: &Path, sample: u8) -> Re
     let collection = input.collection()?;
     let mut download =
         if collection.is_some() { Download::default() } else { input.open(flags, out, None)? };
-    flags.check_class_is_private(input, &download, out)?;
+    flags.check_class_is_private(&root, input, &download, out)?;
     let mut grader = flags.grader(Grader::new, &root, seeds)?;
     if let Some(collection) = collection {
         download = class::rounds::used_commits(&collection, out, &target, (&grader.course, &grader.config))?;

@@ -44,6 +44,8 @@ pub struct Runner<'a> {
     pub progress: &'a (dyn Fn(&str, u64, u64) + Sync),
     permits: Arc<Permits>,
     started_at: Instant,
+    /// The sum of the [times](worker::Outcome::used_time) that the processes have used.
+    used_time: Arc<Mutex<Duration>>,
     /// The unoptimised executable in which hangs are located. If it is `None`, workers have no watchdog.
     unoptimised: Option<Program>,
     /// Whether a hang has been found, by this runner or by one of its copies.
@@ -64,6 +66,9 @@ pub(super) struct WorkerReport {
     pub evidence: Option<Evidence>,
     /// The explanation of the process's death, if a call into the student's code hung.
     hang: Option<Failure>,
+    /// Whether the process has died, and the machine may be the cause.
+    is_unexplained: bool,
+    used_time: Duration,
 }
 
 #[derive(Debug)]
@@ -90,6 +95,7 @@ impl<'a> Runner<'a> {
             progress,
             permits: Arc::new(Permits::new(options.jobs)),
             started_at: Instant::now(),
+            used_time: Arc::default(),
             unoptimised: None,
             has_hung: Arc::default(),
         }
@@ -101,6 +107,7 @@ impl<'a> Runner<'a> {
         Runner {
             program,
             permits: self.permits.clone(),
+            used_time: self.used_time.clone(),
             unoptimised: None,
             has_hung: self.has_hung.clone(),
             ..*self
@@ -219,7 +226,7 @@ impl<'a> Runner<'a> {
             let report =
                 self.run_process(info, run, &|| stop_flags[n].load(Ordering::Relaxed), |passed| {
                     let mut seeds_done = lock(&seeds_done);
-                    // A process that is repeated with more memory counts from 0 again.
+                    // A process that is repeated counts from 0 again.
                     *seeds_done += passed.saturating_sub(counted);
                     counted = counted.max(passed);
                     (self.progress)(&info.name, *seeds_done, count);
@@ -270,6 +277,9 @@ impl<'a> Runner<'a> {
     ///
     /// The process is cancelled when `stop` returns `true`. `on_progress` is called with the number of
     /// finished seeds whenever the process reports progress.
+    ///
+    /// # Errors
+    /// In the instructor's grader, the process has died and the machine may be the cause. That must not cost points.
     pub(super) fn run_worker(
         &self,
         program: &Program,
@@ -280,29 +290,39 @@ impl<'a> Runner<'a> {
         mut on_progress: impl FnMut(u64),
     ) -> Result<WorkerReport> {
         let allowed = Duration::from_millis(info.limit_ms * time_factor);
-        let mut limits = Limits::lasting(self.options.limit.map_or(allowed, |limit| limit.min(allowed)));
+        let limits = Limits::lasting(self.options.limit.map_or(allowed, |limit| limit.min(allowed)));
         let permit = self.permits.acquire();
-        let stop = &|| stop() || self.is_cancelled();
-        if stop() {
-            return Ok(WorkerReport { verdict: Some(Verdict::Cancelled), ..WorkerReport::default() });
-        }
-        if let Some(time) = self.options.part_time {
-            let time_left = time.saturating_sub(self.started_at.elapsed());
-            if time_left.is_zero() {
-                let reason = format!(
-                    "was not started: earlier tests used up the total time limit of {} s",
-                    time.as_secs()
-                );
-                return Ok(WorkerReport { verdict: Some(Verdict::Died(reason)), ..WorkerReport::default() });
-            }
-            limits.wall = limits.wall.min(time_left);
-        }
+        let is_stopped = || stop() || self.is_cancelled();
+        let exceeded_limit = || self.options.part_time.filter(|time| self.started_at.elapsed() >= *time);
+        let stop = &|| is_stopped() || exceeded_limit().is_some();
         let mut start = |program: &Program, limits| {
             supervise(&permit, program, info, job, limits, stop, &mut on_progress)
         };
-        match &self.unoptimised {
-            Some(unoptimised) => self.run_watched((program, unoptimised), info, job, limits, start),
-            None => start(program, limits),
+        let mut report = match &self.unoptimised {
+            _ if stop() => WorkerReport { verdict: Some(Verdict::Cancelled), ..WorkerReport::default() },
+            Some(unoptimised) => self.run_watched((program, unoptimised), info, job, limits, start)?,
+            None => start(program, limits)?,
+        };
+        let mut used_time = lock(&self.used_time);
+        *used_time += report.used_time;
+        if let (Some(Verdict::Cancelled), Some(time)) = (&report.verdict, exceeded_limit())
+            && !is_stopped()
+        {
+            let reason =
+                format!("was stopped: the tests used up the total time limit of {} s", time.as_secs());
+            report.verdict = Some(Verdict::Died(reason));
+            // A platform wants a result by its deadline, whatever has taken the time.
+            report.is_unexplained = self.options.deadline.is_none() && *used_time <= time / 4 * 3;
+        }
+        // Shrinking changes no points.
+        let is_graded = self.options.sandbox.is_some() && !matches!(job, Job::Shrink { .. });
+        match &report.verdict {
+            Some(Verdict::Died(reason)) if report.is_unexplained && is_graded => {
+                bail!(
+                    "the test process {reason}, and the machine may be the cause: grade again when it is less busy"
+                )
+            }
+            _ => Ok(report),
         }
     }
 
@@ -375,6 +395,7 @@ fn supervise(
         Record::Progress(done) => on_progress(done),
         Record::Seed(_) | Record::Tests(_) | Record::End => {}
     })?;
+    (report.is_unexplained, report.used_time) = (outcome.is_unexplained(), outcome.used_time);
     match outcome.ending {
         Ending::Done if report.verdict.is_none() => {
             bail!("the test {} ended without reporting a result", info.name)

@@ -2,16 +2,20 @@
 //!
 //! Results come only from the records that the worker sends over its socket. The output of student code is
 //! kept only for display, and the exit status matters only if the process ends without [`Record::End`].
+//!
+//! A process that dies is repeated, unless the tested code has certainly caused that.
 
+mod death;
 mod limits;
 mod output;
 mod program;
+mod usage;
 
 use std::io::Read;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
-use std::os::unix::process::{CommandExt, ExitStatusExt};
-use std::process::{Child, ExitStatus, Stdio};
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::{Duration, Instant};
 
@@ -20,10 +24,13 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use verdict::channel::{Channel, Error, Key};
 use verdict::{Job, Record};
 
+pub use self::death::machine_error;
+use self::death::{Cause, Death};
 pub use self::limits::Limits;
 use self::limits::{LimitMethod, MemoryWatch};
 use self::output::CapturedOutput;
 pub use self::program::Program;
+use self::usage::Usage;
 
 /// The outcome of one test process (worker).
 #[derive(Debug)]
@@ -34,6 +41,16 @@ pub struct Outcome {
     pub in_flight: Option<u64>,
     /// The last lines of the process's output.
     pub printed: String,
+    /// The CPU time of the process, and the time for which it was blocked.
+    pub used_time: Duration,
+    cause: Option<Cause>,
+}
+
+impl Outcome {
+    /// Returns whether the process has died, and the machine may be the cause.
+    pub fn is_unexplained(&self) -> bool {
+        self.cause == Some(Cause::Unknown)
+    }
 }
 
 /// The way in which a test process (worker) ended.
@@ -50,26 +67,37 @@ pub enum Ending {
 /// The time that a test process gets to exit after it has sent its final message, [`Record::End`].
 const EXIT_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
+/// The number of processes after which an unexplained death is final.
+const ATTEMPTS: usize = 3;
+
 enum WorkerEvent {
     Record(Box<Record>),
     Closed(Error),
 }
 
 /// Starts a test process (worker) for one job, and supervises it until it ends or `cancelled` returns true.
-/// `on_record` receives each message from the worker except the final one. An `Err` means that supervising
-/// failed, not that the worker did.
+/// `on_record` receives each message from the worker except the final one, also those of a process that is then
+/// repeated. An `Err` means that supervising failed, not that the worker did.
 pub fn run(
     program: &Program,
     job: &Job,
     limits: Limits,
     cancelled: &dyn Fn() -> bool,
-    on_record: impl FnMut(Record),
+    mut on_record: impl FnMut(Record),
 ) -> Result<Outcome> {
-    run_with(LimitMethod::NATIVE, program, job, limits, None, cancelled, on_record)
+    let mut causes = Vec::new();
+    loop {
+        let outcome = run_with(LimitMethod::NATIVE, program, job, limits, None, cancelled, &mut on_record)?;
+        match outcome.cause {
+            Some(Cause::Crash) if !causes.contains(&Cause::Crash) => causes.push(Cause::Crash),
+            Some(Cause::Unknown) if causes.len() + 1 < ATTEMPTS => causes.push(Cause::Unknown),
+            _ => return Ok(outcome),
+        }
+    }
 }
 
-/// Does what [`run`] does, but stops the process and returns `None` if it needs more than `share` bytes of
-/// resident memory.
+/// Does what [`run`] does, with one process and at most `share` bytes of resident memory. Returns `None` if the process
+/// needs more, or must be repeated for another reason.
 pub(super) fn run_within_share(
     program: &Program,
     job: &Job,
@@ -79,9 +107,8 @@ pub(super) fn run_within_share(
     on_record: impl FnMut(Record),
 ) -> Result<Option<Outcome>> {
     let outcome = run_with(LimitMethod::NATIVE, program, job, limits, Some(share), cancelled, on_record)?;
-    Ok(Some(outcome).filter(|outcome| {
-        !matches!(&outcome.ending, Ending::Died(reason) if reason.ends_with(&out_of_memory_message(limits)))
-    }))
+    let needs_more = outcome.ending == Ending::Died(out_of_memory_message(limits));
+    Ok((outcome.cause.is_none_or(|cause| cause == Cause::Code) && !needs_more).then_some(outcome))
 }
 
 fn run_with(
@@ -115,22 +142,20 @@ fn run_with(
         let (job, key) = (job.clone(), random_key()?);
         move || exchange_with_worker(supervisor_socket, key, &job, &sender)
     });
-    let mut in_flight = None;
-    let ending = wait_for_worker(&events, limits, memory, cancelled, &printed, |record| {
+    let (mut in_flight, mut usage) = (None, Usage::of(guard.0));
+    let ended = wait_for_worker(&events, limits, (memory, &mut usage), cancelled, &printed, |record| {
         if let Record::Seed(seed) = record {
             in_flight = Some(seed);
         }
         on_record(record);
     });
-    let ending = fill_in_exit_reason(&mut child, ending, &printed, limits);
+    let ended = ended.map_err(|death| death.unwrap_or_else(|| wait_for_exit(&mut child, &printed, limits)));
     drop(guard);
     let _ = child.wait();
     let _ = reader.join();
-    let ending = match ending {
-        Ending::Died(reason) => Ending::Died(add_likely_cause(&reason, &printed.sanitized_tail())),
-        other => other,
-    };
-    Ok(Outcome { ending, in_flight, printed: printed.sanitized_tail() })
+    let cause = ended.as_ref().err().map(|death| death.cause);
+    let ending = ended.unwrap_or_else(|death| Ending::Died(death.reason));
+    Ok(Outcome { ending, in_flight, printed: printed.sanitized_tail(), used_time: usage.total(), cause })
 }
 
 /// A guard that kills the whole process group of a test process when it is dropped, including on an error or
@@ -170,23 +195,29 @@ fn exchange_with_worker(stream: UnixStream, key: Key, job: &Job, events: &Sender
     }
 }
 
-/// Waits until the test process finishes or exceeds a limit. If the process exits without finishing its job,
-/// returns `Ending::Died` with an empty reason. The caller must then derive the reason from the exit status.
+/// Waits until the test process finishes, is cancelled or dies. The error is `None` if it has closed its channel, so
+/// that only its exit status explains the death.
 fn wait_for_worker(
     events: &Receiver<WorkerEvent>,
     limits: Limits,
-    mut memory: MemoryWatch,
+    (mut memory, usage): (MemoryWatch, &mut Usage),
     cancelled: &dyn Fn() -> bool,
     printed: &CapturedOutput,
     mut on_record: impl FnMut(Record),
-) -> Ending {
-    let started = Instant::now();
+) -> Result<Ending, Option<Death>> {
+    let (started, by_code) = (Instant::now(), |reason: String| Err(Some(Death::new(Cause::Code, reason))));
     loop {
         match events.recv_timeout(Duration::from_millis(50)) {
             Ok(WorkerEvent::Record(record)) => match *record {
-                Record::End => return Ending::Done,
+                Record::End => return Ok(Ending::Done),
                 Record::Advice(advice) => on_record(Record::Advice(verdict::sanitize_findings(advice))),
-                Record::Failed(failure) => on_record(Record::Failed(Box::new(failure.sanitized()))),
+                Record::Failed(failure) => {
+                    let mut findings = failure.findings.iter();
+                    if let Some(death) = findings.find_map(|finding| Death::of_machine_error(&finding.seen)) {
+                        return Err(Some(death));
+                    }
+                    on_record(Record::Failed(Box::new(failure.sanitized())));
+                }
                 Record::NotImplemented(mut label) => {
                     verdict::sanitize(&mut label);
                     on_record(Record::NotImplemented(label));
@@ -194,31 +225,36 @@ fn wait_for_worker(
                 record => on_record(record),
             },
             Ok(WorkerEvent::Closed(Error::Forged | Error::Body(_))) => {
-                return Ending::Died(
+                return by_code(
                     "code other than the test harness wrote to the result channel, the socket on which the \
                      test process reports to the grader"
                         .into(),
                 );
             }
             Ok(WorkerEvent::Closed(Error::Closed | Error::Io(_))) | Err(RecvTimeoutError::Disconnected) => {
-                return Ending::Died(String::new());
+                return Err(None);
             }
             Err(RecvTimeoutError::Timeout) => {}
         }
+        usage.update();
         if cancelled() {
-            return Ending::Cancelled;
+            return Ok(Ending::Cancelled);
         }
         if printed.length() > limits.output {
-            return Ending::Died(output_limit_message(limits));
+            return by_code(output_limit_message(limits));
         }
         if memory.is_exceeded() {
-            return Ending::Died(out_of_memory_message(limits));
+            return by_code(out_of_memory_message(limits));
         }
         if started.elapsed() > limits.wall {
-            return Ending::Died(format!(
-                "did not finish within {} s: it is blocked, perhaps in a deadlock or a sleep",
-                limits.wall.as_secs()
-            ));
+            let start = format!("did not finish within {} s", limits.wall.as_secs());
+            // A process that sleeps for so long would exceed its time on an idle machine too.
+            return match usage.asleep > limits.wall / 2 {
+                true => by_code(format!("{start}: it is blocked, perhaps in a deadlock or a sleep")),
+                false => {
+                    Err(Some(Death::new(Cause::Unknown, format!("{start}: the machine may be overloaded"))))
+                }
+            };
         }
     }
 }
@@ -236,74 +272,20 @@ fn output_limit_message(limits: Limits) -> String {
     format!("printed more than {} MiB", limits.output >> 20)
 }
 
-/// Fills in why a test process died, if `ending` says that it died but gives no reason. Any other `ending` is
-/// returned unchanged.
-///
-/// Waits briefly for the process `child` to exit. If it keeps running, the reason is that it closed its
-/// socket. If it printed more than `limits` allows, that is the reason. Otherwise the reason comes from its
-/// exit status.
-fn fill_in_exit_reason(
-    child: &mut Child,
-    ending: Ending,
-    printed: &CapturedOutput,
-    limits: Limits,
-) -> Ending {
-    let lacks_reason = match &ending {
-        Ending::Done => return ending,
-        Ending::Died(reason) => reason.is_empty(),
-        Ending::Cancelled => false,
-    };
-    if !lacks_reason {
-        return ending;
-    }
+/// Waits briefly for `child` to exit after it has closed its channel, and returns its death.
+fn wait_for_exit(child: &mut Child, printed: &CapturedOutput, limits: Limits) -> Death {
     let started = Instant::now();
-    let status = loop {
+    loop {
         match child.try_wait() {
-            Ok(Some(status)) => break status,
+            Ok(Some(_)) if printed.length() > limits.output => {
+                return Death::new(Cause::Code, output_limit_message(limits));
+            }
+            Ok(Some(status)) => return Death::of_exit(status, &printed.sanitized_tail(), limits),
             Ok(None) if started.elapsed() < EXIT_GRACE_PERIOD => std::thread::sleep(Duration::from_millis(5)),
             _ => {
-                return Ending::Died(
-                    "closed the result channel, the socket on which it reports to the grader".into(),
-                );
+                let reason = "closed the result channel, the socket on which it reports to the grader";
+                return Death::new(Cause::Unknown, reason);
             }
         }
-    };
-    if printed.length() > limits.output {
-        return Ending::Died(output_limit_message(limits));
-    }
-    Ending::Died(describe_exit_status(status, limits))
-}
-
-fn describe_exit_status(status: ExitStatus, limits: Limits) -> String {
-    match (status.code(), status.signal()) {
-        (Some(code), _) => format!("exited early with status {code}"),
-        (_, Some(signal)) if signal == Signal::XCPU.as_raw() => {
-            format!(
-                "did not finish within {} s of CPU time: look for an infinite loop or heavy printing",
-                limits.cpu.as_secs().max(1)
-            )
-        }
-        (_, Some(6)) => "aborted (signal 6)".into(),
-        (_, Some(11)) => "crashed (signal 11, SIGSEGV)".into(),
-        (_, Some(signal)) => format!("was killed by signal {signal}"),
-        _ => "ended".into(),
-    }
-}
-
-/// Returns `reason`, a description of how a test process died, with the likely cause added, such as a stack
-/// overflow. The cause is found by searching `printed`, the output of that process, for error messages of the
-/// Rust runtime. This affects only the report; the test has already failed.
-fn add_likely_cause(reason: &str, printed: &str) -> String {
-    let output_contains = |words: &[&str]| words.iter().any(|word| printed.contains(word));
-    if output_contains(&["has overflowed its stack"]) {
-        format!("died of a stack overflow (look for infinite recursion): {reason}")
-    } else if output_contains(&["memory allocation of"]) {
-        format!("ran out of memory: {reason}")
-    } else if reason.starts_with("aborted")
-        && output_contains(&["panicked at", "non-unwinding panic", "panic in a destructor"])
-    {
-        format!("panicked while it was already panicking (a panic in `Drop`?): {reason}")
-    } else {
-        reason.into()
     }
 }

@@ -8,7 +8,8 @@ use labs::grade::{Options, Silent, Status, TestResult, program, run_part};
 use crate::common::{course, hostile};
 
 fn run(test: &str, change: impl FnOnce(&mut Options)) -> TestResult {
-    let mut options = Options { test: Some(test.into()), ..Options::bare() };
+    // With a sandbox, a death that is not attributed to the code gives no result.
+    let mut options = Options { test: Some(test.into()), sandbox: Some("limits".into()), ..Options::bare() };
     change(&mut options);
     let course = course();
     let results = run_part(&course.parts[0], program(hostile()), &course, &options, &Silent);
@@ -54,7 +55,9 @@ fn a_panic_in_drop_is_reported_as_the_cause_of_a_crash() {
 
 #[test]
 fn an_endless_loop_is_stopped() {
-    assert_crashes("loop", "did not finish within");
+    // On a busy machine, the wall clock stops it first, which gives a result only without a sandbox.
+    let result = run("loop", |options| options.sandbox = None);
+    assert!(result.points == 0 && result.died.unwrap().contains("did not finish within"));
 }
 
 #[test]
@@ -99,7 +102,7 @@ fn runs_of_all_seed_shards_add_up_and_the_first_seed_has_a_trace_hash() {
 
 #[test]
 fn a_hang_reports_the_seed_that_was_running() {
-    let result = run("hang", |_| {});
+    let result = run("hang", |options| options.sandbox = None);
     assert_eq!((result.status, result.seed), (Status::Crashed, Some(2)));
 }
 

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod accidents;
 mod attacks;
 mod builds;
 mod cargo_test;

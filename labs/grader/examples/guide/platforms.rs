@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -18,6 +19,11 @@ const PART: &str = "2ab";
 const CLASSROOM_50: &str = "export CLASSROOM=c ASSIGNMENT=a ASSIGNMENT_TYPE=individual OWNER=alice COMMIT_URL=u RELEASE_URL=u
 SUBMISSION_TAG=submit/2026-11-20T10-00-00Z-a1b2c3d GRADER=unused python3 /grader/autograder.py && cat result.json";
 
+/// Replaces the downloads of Gradescope's `setup.sh` with the host's packages, rustup and toolchain.
+const GRADESCOPE_DOWNLOADS: &str = r#"mkdir -p downloads ~/.rustup/toolchains; ln -s /toolchain ~/.rustup/toolchains/"$TOOLCHAIN"
+ln -s /bin/true downloads/apt-get
+printf '#!/bin/sh\necho exec /rustup-init \\$@\n' >downloads/curl; chmod +x downloads/curl"#;
+
 /// A function that simulates grading on one platform, such as GitHub, and returns the result. The first
 /// argument is the simulated machine that does the grading. The second is the instructor's machine, from
 /// which the sample submission is copied.
@@ -29,7 +35,8 @@ pub fn check(temp_dir: &Path, instructor: &Machine) -> Result<()> {
     let result = instructor.read("desk/tinykv/alice.json")?;
     // The sample submission comes from `make lab`, which writes no files for the platforms.
     fs::write(instructor.disk.join("desk/alice/labs/graded-part"), format!("{PART}\n"))?;
-    let platforms: [(&str, Platform); 3] = [("github", github), ("gitlab", gitlab), ("docker", docker)];
+    let platforms: [(&str, Platform); 4] =
+        [("github", github), ("gitlab", gitlab), ("docker", docker), ("gradescope", gradescope)];
     let mut faults = Vec::new();
     for (name, platform) in platforms {
         let (disk, started_at) = (temp_dir.join(name), Instant::now());
@@ -112,10 +119,8 @@ fn gitlab(mut runner: Machine, instructor: &Machine) -> Result<String> {
     runner.read("builds/alice/result.json")
 }
 
-/// Emulates building the grader's Docker image, and grades a submission in it without a network.
-///
-/// Also tests Gradescope's grading script. That needs no container of its own, because Gradescope's
-/// `setup.sh` installs the same things as the Dockerfile.
+/// Emulates building the grader's Docker image, and grades a submission in it without a network. Also runs the script for
+/// Classroom 50 there.
 fn docker(mut container: Machine, instructor: &Machine) -> Result<String> {
     let mut entry = String::new();
     for line in instructor.read("desk/course/grader/Dockerfile")?.lines() {
@@ -133,11 +138,35 @@ fn docker(mut container: Machine, instructor: &Machine) -> Result<String> {
     container.has_network = false;
     container.take(instructor, "desk/tinykv/alice.zip", "alice.zip")?;
     container.expect("/", &format!("{entry} {PART} /alice.zip --json /result.json"), 1, "/120 points")?;
-    container.take(instructor, "desk/alice", "autograder/submission")?;
+    container.take(instructor, "desk/alice", "alice")?;
+    container.expect("/alice", CLASSROOM_50, 0, r#""max-score": 90"#)?;
+    container.read("result.json")
+}
+
+/// Sets up Gradescope's image with `setup.sh`, and grades a submission in Gradescope's working folder. Only rustup finds
+/// the toolchain there.
+fn gradescope(mut container: Machine, instructor: &Machine) -> Result<String> {
     container.take(instructor, "desk/course/gradescope.zip", "gradescope.zip")?;
-    let gradescope = "ln -s /grader source && unzip -q /gradescope.zip gradescope.key -d source && mkdir results && \
-                      source/run_autograder && cat results/results.json";
-    container.expect("/autograder", gradescope, 0, r#""output": "project2aa: "#)?;
-    container.expect("/autograder/submission", CLASSROOM_50, 0, r#""max-score": 90"#)?;
+    let output =
+        |script| anyhow::Ok(String::from_utf8(Command::new("sh").args(["-c", script]).output()?.stdout)?);
+    fs::copy(output("command -v rustup")?.trim(), container.disk.join("rustup-init")).context("no rustup")?;
+    container.set("TOOLCHAIN", output("basename \"$(rustc --print sysroot)\"")?.trim());
+    container.set("PATH", "/downloads:/usr/bin:/bin");
+    container.expect("/", GRADESCOPE_DOWNLOADS, 0, "")?;
+    let set_up = "mkdir -p /autograder/results; unzip -q gradescope.zip -d /autograder/source
+                  cp /autograder/source/run_autograder /autograder; bash /autograder/source/setup.sh";
+    container.expect("/", set_up, 0, "")?;
+    container.has_network = false;
+    container.take(instructor, "desk/alice", "autograder/submission")?;
+    container.expect(
+        "/autograder",
+        "./run_autograder; cat results/results.json",
+        0,
+        r#""output": "project2aa: "#,
+    )?;
+    // Gradescope has a key of its own, and so other seeds than the instructor.
+    container.take(instructor, "desk/tinykv/alice.zip", "alice.zip")?;
+    let grade = format!("PATH=~/.cargo/bin:$PATH source/grade.sh {PART} /alice.zip --json /result.json");
+    container.expect("/autograder", &grade, 1, "/120 points")?;
     container.read("result.json")
 }

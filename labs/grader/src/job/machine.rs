@@ -118,7 +118,11 @@ impl Machine for ThisMachine {
             [self.check_key().err(), landlock.err()].into_iter().flatten().map(|error| error.to_string());
         let errors = Vec::from_iter(self.error.clone().into_iter().chain(errors));
         ensure!(errors.is_empty(), errors.join("; also, "));
-        Sandbox::detect(true)?.check_private("the class", [&*self.root, &std::env::temp_dir()])?;
+        Sandbox::detect(true)?.check_private(
+            &self.root,
+            "the class",
+            [&*self.root, &std::env::temp_dir()],
+        )?;
         self.check_key()
     }
 

@@ -22,6 +22,7 @@ pub mod builtin;
 mod preflight;
 mod publish;
 
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
@@ -250,6 +251,30 @@ fn pack_for_gradescope(root: &Path, out: &Path) -> Result<()> {
     }
     files.insert(GRADESCOPE_KEY.into(), Content::new(course::read_text(out.join(GRADESCOPE_KEY))?));
     files.extend(prepare::added_test_files(root)?);
-    std::fs::write(&archive, handout::zip(&files)?)
-        .with_context(|| format!("cannot write {}", archive.display()))
+    // Only its owner can read a temporary file.
+    let write = || {
+        let mut file = tempfile::NamedTempFile::new_in(out)?;
+        file.write_all(&handout::zip(&files)?)?;
+        anyhow::Ok(file.persist(&archive).map(drop)?)
+    };
+    write().with_context(|| format!("cannot write {}", archive.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use super::*;
+
+    #[test]
+    fn only_the_owner_can_read_the_archive_for_gradescope() {
+        let (root, out) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."), tempfile::tempdir().unwrap());
+        let archive = out.path().join("gradescope.zip");
+        std::fs::create_dir(out.path().join("grader")).unwrap();
+        // An earlier release has written the archive for all to read.
+        std::fs::write(&archive, "").unwrap();
+        std::fs::set_permissions(&archive, std::fs::Permissions::from_mode(0o644)).unwrap();
+        pack_for_gradescope(&root, out.path()).unwrap();
+        assert_eq!(archive.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    }
 }

@@ -1,7 +1,8 @@
 //! Stores the results of many submissions in one folder: a row in `grades.csv` and a JSON file for each.
 //!
 //! A submission has one result for each assignment that it was graded for. Each result is stored with a
-//! digest, a hash of everything that can affect it. A submission is graded again only if that digest changes.
+//! digest, a hash of everything that can affect it. A submission is graded again only if that digest changes,
+//! or if its JSON file is deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
@@ -20,7 +21,7 @@ use crate::text::plain;
 
 /// The newest version of the output folder's format that this grader can read. The format includes how
 /// results are signed.
-pub(crate) const VERSION: i64 = 8;
+pub(crate) const VERSION: i64 = 9;
 /// The file in the grader's output folder whose `version` key gives the version of that folder's format. An
 /// output folder without this file has version 1.
 pub(crate) const VERSION_FILE: &str = "class.toml";
@@ -170,9 +171,12 @@ impl ResultStore {
     }
 
     /// Returns whether the submission `name` has a stored result with this `digest`, the hash of all grading
-    /// inputs including the assignment. Such a result is still current.
+    /// inputs including the assignment. Such a result is still current, unless its file is damaged or was deleted.
     pub fn has(&self, name: &str, digest: &str) -> bool {
-        self.grades_of(name).any(|grade| grade.digest == digest)
+        // Without its file in a subfolder, a grade leads to the file of another assignment.
+        let has_file =
+            |grade: &Grade| matches!(self.report(grade), Ok(Ok(report)) if report.target == grade.target);
+        self.grades_of(name).any(|grade| grade.digest == digest && has_file(grade))
     }
 
     /// Returns the path of the result file for `grade`, relative to the grader's output folder.
@@ -234,8 +238,11 @@ impl ResultStore {
     }
 
     /// Gives the submission `name` a copy of a correctly signed result with this `digest`, if there is one. Returns
-    /// whether there is.
+    /// whether there is. A submission whose own result was deleted gets none, because it must be graded again.
     pub(crate) fn reuse(&mut self, name: &str, digest: &str, seeds: &Seeds) -> Result<bool> {
+        if self.grades_of(name).any(|grade| grade.digest == digest) {
+            return Ok(false);
+        }
         let same_digest = self.grades().filter(|grade| grade.digest == digest);
         let reusable = same_digest
             .filter_map(|grade| Some((grade.clone(), self.result(grade).ok()?)))
@@ -287,6 +294,12 @@ mod tests {
     use super::*;
     use crate::submission::key::Key;
 
+    fn result(target: &str) -> String {
+        let result = serde_json::json!({ "schema": "tinykv/result/2", "target": target, "points": 0, "max": 1, "status": 1,
+            "whole": true, "base": 1, "tests": [] });
+        result.to_string()
+    }
+
     #[test]
     fn stored_results_are_kept_until_their_submission_changes() {
         let dir = tempfile::tempdir().unwrap();
@@ -295,7 +308,7 @@ mod tests {
         let mut results = ResultStore::open(dir.path()).unwrap();
         for name in names {
             assert!(!results.has(name, "d1"));
-            results.add(name, "d1", &graded, "{}", &Seeds::Open(1)).unwrap();
+            results.add(name, "d1", &graded, &result("project2aa"), &Seeds::Open(1)).unwrap();
         }
         let results = ResultStore::open(dir.path()).unwrap();
         for name in names {
@@ -309,6 +322,30 @@ mod tests {
         assert!(ResultStore::open(dir.path()).is_err());
         std::fs::write(dir.path().join("grades.csv"), "name,points\nalice,7\n").unwrap();
         assert!(ResultStore::open(dir.path()).is_err());
+    }
+
+    #[test]
+    fn a_submission_whose_result_file_is_deleted_is_graded_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut results = ResultStore::open(dir.path()).unwrap();
+        for (name, target) in
+            [("ann", "project2aa"), ("ann", "project2ab"), ("bo", "project2aa"), ("cy", "project2aa")]
+        {
+            results.add(name, target, &Graded::new(target), &result(target), &Seeds::Open(1)).unwrap();
+        }
+        ["project2ab/ann.json", "bo.json"]
+            .iter()
+            .for_each(|file| files::remove(&dir.path().join(file)).unwrap());
+        let mut results = ResultStore::open(dir.path()).unwrap();
+        assert!(
+            results.has("ann", "project2aa")
+                && !results.has("ann", "project2ab")
+                && !results.has("bo", "project2aa")
+        );
+        assert!(
+            !results.reuse("bo", "project2aa", &Seeds::Open(1)).unwrap(),
+            "the result of equal code is as old"
+        );
     }
 
     #[test]

@@ -3,12 +3,13 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use course::config::{self, CourseConfig};
 use course::manifest::{Course, Part};
 use course::seal;
 use labs::grade::build::{CompileError, CompileErrors};
 use labs::grade::run::Runner;
+use labs::grade::worker::machine_error;
 use labs::grade::{self, Graded, Options, Selection, TestKind, Watch};
 use labs::later_parts;
 use labs::report::json;
@@ -31,7 +32,10 @@ const PART_TIME: Duration = Duration::from_secs(600);
 
 /// A part of every result's digest. Change it when a fault of the grader has made stored results unreliable, so that
 /// they are graded again even with an unchanged course.
-const GRADER_REVISION: &str = "isolated builds";
+const GRADER_REVISION: &str = "repeated deaths";
+
+/// The number of builds after which a compiler that the machine may have stopped leaves no result.
+const BUILDS_MAX: usize = 3;
 
 /// Grades submissions.
 pub struct Grader {
@@ -47,6 +51,8 @@ pub struct Grader {
     /// The tests that are compiled, for each suite.
     selections: Vec<Selection>,
     test_version: TestVersion,
+    /// The settings and the sources of the added tests of the graded parts.
+    added_tests: String,
     /// The points of the assignment's hidden tests that this copy of the course lacks.
     absent_points: u32,
     options: Options,
@@ -90,9 +96,14 @@ impl Grader {
         let absent_points = absent_points(root, &parts)?;
         let test_version = TestVersion::of(root, &config, &parts, &course.parts)?;
         let sandbox = Sandbox::detect(use_landlock)?;
-        let has_hidden_tests = config::added_tests(root)?.iter().any(|test| test.hidden && test.is_in(root));
+        let added = config::added_tests(root)?;
+        let has_hidden_tests = added.iter().any(|test| test.hidden && test.is_in(root));
+        let added = added.iter().filter(|test| parts.iter().any(|part| part.id == test.part));
+        let added_tests = added
+            .map(|test| format!("{test:?}{:?}", course::read_text(root.join(test.file())).ok()))
+            .collect();
         if has_hidden_tests || prepare::has_solutions(root) {
-            sandbox.check_private("the course", [root, &root.join("target")])?;
+            sandbox.check_private(root, "the course", [root, &root.join("target")])?;
         }
         let build_dir = BuildDir::open(root)?;
         let scratch = Scratch::create_in(&std::env::temp_dir())?;
@@ -121,6 +132,7 @@ impl Grader {
             target,
             selections,
             test_version,
+            added_tests,
             absent_points,
             options,
             sandbox,
@@ -157,8 +169,8 @@ impl Grader {
     /// its tests.
     ///
     /// Returns a hash of everything that determines the grade, so that the caller can tell whether a stored
-    /// result is still valid. The hash covers the submission, the course's files, the seeds, the assignment,
-    /// and whether the sandbox uses Landlock.
+    /// result is still valid. The hash covers the submission, the course's files, the seeds, the assignment
+    /// with its dropped and added tests, and whether the sandbox uses Landlock.
     ///
     /// # Errors
     /// The operating system cannot read the submission.
@@ -168,7 +180,7 @@ impl Grader {
         self.options.base_seed = self.seeds.base(&source);
         self.current_submission = Some((submission.to_owned(), prepared));
         let ids: Vec<&str> = self.parts()?.iter().map(|part| part.id.as_str()).collect();
-        let choices = format!("{GRADER_REVISION}{all}{ids:?}{:?}", self.config.dropped_tests);
+        let choices = format!("{GRADER_REVISION}{all}{ids:?}{}", self.added_tests);
         let digest = &blake3::hash(choices.as_bytes()).to_hex()[..16];
         let sandbox_suffix = if self.sandbox.has_landlock() { "" } else { "-no-jail" };
         Ok(self
@@ -302,7 +314,30 @@ impl Grader {
         Ok(options)
     }
 
+    /// Builds and tests `assembly`. A compile error that names no line of code may be the machine's fault, so it counts
+    /// only if it recurs, and if the unsolved course compiles.
     fn grade_assembly(&self, assembly: &Assembly, observer: &dyn Watch) -> Result<Graded> {
+        let mut has_failed = false;
+        for _ in 0..BUILDS_MAX {
+            let graded = self.build_and_test(assembly, observer)?;
+            match &graded.broken {
+                Some(errors) if !errors.has_place() && !self.options.within_deadline(PART_TIME).is_zero() => {
+                    if was_interrupted(errors) || !std::mem::replace(&mut has_failed, true) {
+                        continue;
+                    }
+                    let check = |tests| self.build_dir.check_build(tests, &self.options.builder);
+                    return self.selections.iter().try_for_each(check).map(|()| graded);
+                }
+                _ => return Ok(graded),
+            }
+        }
+        bail!(
+            "the compiler was killed, timed out or could not write, and the machine may be the cause: grade again when \
+             it is less busy"
+        )
+    }
+
+    fn build_and_test(&self, assembly: &Assembly, observer: &dyn Watch) -> Result<Graded> {
         let options = self.options_for(assembly)?;
         let tree = self.build_dir.write_tree(&assembly.files)?;
         let notes = assembly.notes.clone();
@@ -315,13 +350,6 @@ impl Grader {
         }
         let graded =
             self.scratch.with_empty(|| grade::grade(&tree, &course, &self.target, &options, observer))?;
-        // An error that names no line of code may be the machine's fault, and must then give no result.
-        let may_be_machine_fault = graded.broken.as_ref().is_some_and(|errors| !errors.has_place());
-        if may_be_machine_fault && !self.options.within_deadline(PART_TIME).is_zero() {
-            self.selections
-                .iter()
-                .try_for_each(|tests| self.build_dir.check_build(tests, &self.options.builder))?;
-        }
         Ok(Graded { notes, ..graded })
     }
 
@@ -334,6 +362,16 @@ impl Grader {
             ..self.blank()?
         })
     }
+}
+
+/// Returns whether a build has ended without a message of the compiler, with a killed linker, or with an error of the
+/// machine. The sandbox writes a message for a compiler that exceeds its own limits.
+fn was_interrupted(errors: &CompileErrors) -> bool {
+    let is_accident = |text: &str| {
+        machine_error(text).is_some()
+            || ["Killed", "SIGKILL", "Terminated", "SIGTERM"].iter().any(|word| text.contains(word))
+    };
+    errors.crate_name.is_empty() || errors.errors.iter().any(|error| is_accident(&error.rendered))
 }
 
 /// Returns the points of the added tests of `parts` whose files the tree at `root` lacks.
@@ -400,5 +438,34 @@ fn explain_compile_errors(prepared: &Prepared, notes: &mut Vec<Note>, errors: &m
              {HOW_TO_UPDATE}"
         );
         notes.push(Note::general(Effect::Review, message));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use course::tree;
+
+    use super::*;
+
+    #[test]
+    fn only_the_tests_of_the_graded_part_make_a_result_outdated() {
+        let (course, submission) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let (course, root) = (course.path(), Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."));
+        tree::write(&tree::of_course(&root, &[]).unwrap(), course, true).unwrap();
+        std::fs::create_dir_all(course.join("tests/added")).unwrap();
+        std::fs::copy(root.join("raft/src/election.rs"), submission.path().join("election.rs")).unwrap();
+        let digest = |config: &str| {
+            std::fs::write(course.join(config::FILE), config).unwrap();
+            let mut grader = Grader::new(course, "2aa", Seeds::Open(1), false).unwrap();
+            grader.select_submission(submission.path()).unwrap()
+        };
+        let before = digest("");
+        std::fs::write(course.join("tests/added/own.rs"), "//! A test.\npub fn run() {}").unwrap();
+        let added = |part: &str| format!("test = [{{ name = 'own', part = '{part}', points = 1 }}]");
+        assert_eq!(
+            digest(&format!("dropped_tests = ['2ab::replication_of_three']\n{}", added("2ab"))),
+            before
+        );
+        assert_ne!(digest(&added("2aa")), before);
     }
 }

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods)]
 
+mod accidents;
 mod additions;
 mod attacks;
 mod blame;

@@ -118,6 +118,41 @@ fn source_cannot_read_outside_the_tree_under_landlock() {
 }
 
 #[test]
+fn source_cannot_read_the_secrets_of_cargo() {
+    for level in levels().iter().filter(|level| level.starts_with("landlock")) {
+        let temp_dir = create_crate();
+        // As in the official image of Rust, cargo's home is in a folder that the compiler may read.
+        let (readable, path) = (temp_dir.path().join("rustup"), |file: &str| temp_dir.path().join(file));
+        let files = ["rustup/cargo/config.toml", "rustup/cargo/credentials.toml", ".cargo/config.toml"];
+        for file in files.map(path) {
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, "[env]\nSITE_KEY = 'secret'").unwrap();
+        }
+        let toolchain = Command::new("rustc").args(["--print", "sysroot"]).output().unwrap();
+        let programs = format!("{}/bin:{}", text(&toolchain).trim(), std::env::var("PATH").unwrap());
+        let build = |expression: &str| {
+            fs::write(path("tree/src/lib.rs"), format!("pub const TEXT: &str = {expression};")).unwrap();
+            let mut command = sandboxed(sandbox::BUILD_ARGUMENT, level);
+            command
+                .env("RUSTUP_HOME", &readable)
+                .env("CARGO_HOME", readable.join("cargo"))
+                .env("PATH", &programs);
+            command.env("CARGO_HTTP_PROXY", "http://me:secret@proxy.invalid");
+            run_with(command, temp_dir.path(), &[&BUILD[..], &["--lib"]].concat())
+        };
+        let included = files.map(|file| format!("include_str!({:?})", path(file)));
+        for expression in
+            included.iter().map(String::as_str).chain(["env!(\"SITE_KEY\")", "env!(\"CARGO_HTTP_PROXY\")"])
+        {
+            let (succeeded, output) = build(expression);
+            assert!(!succeeded && output.contains("src/lib.rs:1"), "{level}: {expression}\n{output}");
+        }
+        let (succeeded, output) = build("include_str!(\"own.txt\")");
+        assert!(succeeded, "{level}: {output}");
+    }
+}
+
+#[test]
 fn only_the_test_program_can_include_the_added_tests() {
     for level in levels().iter().filter(|level| level.starts_with("landlock")) {
         let (temp_dir, include) =
@@ -141,7 +176,9 @@ fn a_secret_in_a_directory_that_the_compiler_can_read_is_refused() {
         return;
     };
     std::os::unix::fs::symlink("/usr/share", temp_dir.path().join("link")).unwrap();
-    let check = |path: &Path| sandbox.check_private("the key", [path]).map_err(|error| error.to_string());
+    let check = |path: &Path| {
+        sandbox.check_private(Path::new("."), "the key", [path]).map_err(|error| error.to_string())
+    };
     for path in [Path::new("/usr/src/course/course.key"), &temp_dir.path().join("link/course.key")] {
         assert!(
             check(path).unwrap_err().contains("could read the key, because the compiler has access to /usr")
@@ -156,6 +193,20 @@ fn compiler_has_resource_limits_at_every_sandbox_level() {
     for level in levels() {
         let limits = run(temp_dir.path(), &level, &["sh", "-c", "ulimit -t; ulimit -c"]);
         assert_eq!(limits, (true, "300\n0\n".to_owned()), "{level}");
+    }
+}
+
+#[test]
+fn only_a_compiler_that_exceeds_its_own_limit_gives_a_compile_error() {
+    let temp_dir = create_crate();
+    for (signal, is_error) in [("XCPU", true), ("ABRT", true), ("KILL", false), ("TERM", false)] {
+        let script = format!("\"$RUSTC_WRAPPER\" sh -c 'kill -{signal} $$'");
+        let (succeeded, output) = run(temp_dir.path(), "limits", &["sh", "-c", &script]);
+        assert_eq!(
+            (succeeded, output.contains("exceeded its time")),
+            (false, is_error),
+            "{signal}: {output}"
+        );
     }
 }
 

@@ -43,7 +43,7 @@ impl Permits {
 
 impl Permit<'_> {
     /// Runs a test process like [`worker::run`]. If it has to be repeated, `on_record` receives the records
-    /// of both runs.
+    /// of all runs.
     pub fn run(
         &self,
         program: &Program,
@@ -82,7 +82,7 @@ mod tests {
     use crate::grade::worker::Ending;
 
     /// Runs a process that holds 64 MiB for a second, where 256 MiB are allowed in total. Returns how often
-    /// it was started.
+    /// it was started. It then exits early, which is repeated once.
     fn count_process_starts(jobs: usize) -> usize {
         let log = tempfile::NamedTempFile::new().unwrap();
         let awk = "BEGIN { s = \"x\"; for (i = 0; i < 26; i++) s = s s; system(\"sleep 1\"); exit 7 }";
@@ -97,6 +97,6 @@ mod tests {
 
     #[test]
     fn a_process_that_exceeds_its_memory_share_is_rerun_with_all_memory() {
-        assert_eq!((count_process_starts(1), count_process_starts(8)), (1, 2));
+        assert_eq!((count_process_starts(1), count_process_starts(8)), (2, 3));
     }
 }

@@ -259,22 +259,25 @@ fn lock(folder: &Path) -> Result<File> {
     locked().with_context(|| format!("cannot lock {}", folder.display()))
 }
 
-/// Returns a hash of the course tree `files`. It leaves out the book and other Markdown files, the file that
-/// names the release, and all of `course.toml` but its added tests. A new chapter or a changed weight therefore does not cause all
-/// submissions to be graded again.
+/// Returns a hash of the course tree `files`. It leaves out the book and other Markdown files, the file that names the
+/// release, `course.toml`, the added tests and the lists for `cargo test`. A new chapter, a changed weight or a test of
+/// another part therefore does not cause all submissions to be graded again.
 pub(crate) fn hash_course_files(files: &Files) -> String {
-    let is_text = |file: &Path| {
-        file.starts_with("docs")
+    let is_left_out = |file: &Path| {
+        [
+            "docs",
+            MARK,
+            course::config::FILE,
+            course::added_tests::FOLDER,
+            stamper::CARGO_TESTS,
+            stamper::CARGO_PARTS,
+        ]
+        .iter()
+        .any(|path| file.starts_with(path))
             || file.extension().is_some_and(|end| end == "md")
-            || [MARK, course::config::FILE].map(Path::new).contains(&file)
     };
     let mut hasher = blake3::Hasher::new();
-    let config = files.get(Path::new(course::config::FILE));
-    let config = config.and_then(|config| toml::from_slice::<toml::Table>(&config.bytes).ok());
-    if let Some(tests) = config.as_ref().and_then(|config| config.get("test")) {
-        hasher.update(tests.to_string().as_bytes());
-    }
-    for (file, content) in files.iter().filter(|(file, _)| !is_text(file)) {
+    for (file, content) in files.iter().filter(|(file, _)| !is_left_out(file)) {
         for part in [file.as_os_str().as_encoded_bytes(), &content.bytes] {
             hasher.update(&(part.len() as u64).to_le_bytes()).update(part);
         }

@@ -17,6 +17,8 @@ const TOOLS: [&str; 7] = ["/usr", "/bin", "/sbin", "/opt", "/nix", "/etc/ld.so.c
 const CARGO_FILES: [&str; 6] =
     ["bin", "registry", "git", ".global-cache", ".package-cache", ".package-cache-mutate"];
 const CARGO_CONFIGS: [&str; 2] = ["config.toml", "config"];
+/// The other entries of `CARGO_HOME` that may hold a token, or an address with a password.
+const CARGO_SECRETS: [&str; 4] = ["credentials.toml", "credentials", "git/db", "registry/index"];
 /// The programs that a build starts by name. Rustup's proxies stay where they are when `CARGO_HOME` is moved.
 const PROGRAMS: [&str; 3] = ["cargo", "rustc", "rustup"];
 const DEVICES: [&str; 3] = ["/dev/null", "/dev/zero", "/dev/urandom"];
@@ -37,24 +39,51 @@ pub fn restrict_worker(abi: u8, scratch: &Path, worker: &Path) -> Result<()> {
 }
 
 /// Restricts the file access of this thread to what a build needs, with version `abi` of Landlock. The thread
-/// may read the [`shared_paths`] and the paths `sources`. It may write below `scratch` and `tree/target`.
+/// may read the [`shared_paths`], `tree` and this program, but not the paths `hidden`. It may write below `scratch` and
+/// `tree/target`.
 pub fn restrict_compiler(
     abi: u8,
     scratch: &Path,
     tree: &Path,
     toolchain: &Path,
-    sources: Vec<PathBuf>,
+    hidden: &[PathBuf],
 ) -> Result<()> {
     let abi = landlock_abi(abi);
-    let mut readable = [shared_paths(toolchain), sources].concat();
-    // Cargo looks for its configuration in every ancestor of the tree.
-    for ancestor in tree.ancestors() {
-        readable.extend(CARGO_CONFIGS.map(|name| ancestor.join(".cargo").join(name)));
-    }
+    let resolved =
+        |paths: &[PathBuf]| Vec::from_iter(paths.iter().filter_map(|path| path.canonicalize().ok()));
+    let own = vec![tree.to_owned(), std::env::current_exe()?];
+    let readable = [shared_paths(toolchain), own, tree_configs(tree)].concat();
+    let readable = without(resolved(&readable), &resolved(hidden))?;
     let rules = ruleset(abi)?
         .add_rules(path_beneath_rules(readable, AccessFs::from_read(abi)))?
         .add_rules(path_beneath_rules([scratch, &tree.join("target")], AccessFs::from_all(abi)))?;
     enforce(rules)
+}
+
+/// Returns paths that cover `paths` except for `hidden`, because Landlock has no rule that denies. All are canonical.
+fn without(mut paths: Vec<PathBuf>, hidden: &[PathBuf]) -> Result<Vec<PathBuf>> {
+    let mut kept = Vec::new();
+    while let Some(path) = paths.pop() {
+        if !hidden.iter().any(|hidden| hidden.starts_with(&path) || path.starts_with(hidden)) {
+            kept.push(path);
+        } else if !hidden.iter().any(|hidden| path.starts_with(hidden)) {
+            let entries = std::fs::read_dir(&path)?.collect::<Result<Vec<_>, _>>()?;
+            // A rule for a link would apply to its target.
+            paths.extend(entries.iter().map(std::fs::DirEntry::path).filter(|path| !path.is_symlink()));
+        }
+    }
+    Ok(kept)
+}
+
+/// Returns the files that cargo reads to build `tree`, and that may hold a token or a password. Rustc needs none of them.
+pub fn cargo_secrets(tree: &Path) -> Vec<PathBuf> {
+    let in_home = |home: PathBuf| CARGO_CONFIGS.iter().chain(&CARGO_SECRETS).map(move |name| home.join(name));
+    home_directory("CARGO_HOME", ".cargo").into_iter().flat_map(in_home).chain(tree_configs(tree)).collect()
+}
+
+/// Returns the files in `tree` and its ancestors in which cargo looks for its configuration.
+fn tree_configs(tree: &Path) -> Vec<PathBuf> {
+    tree.ancestors().flat_map(|folder| CARGO_CONFIGS.map(|name| folder.join(".cargo").join(name))).collect()
 }
 
 /// Returns the paths outside the source tree that the compiler may read: the build tools and third-party crates.

@@ -9,6 +9,7 @@ use std::process::Command;
 use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+use super::environment::is_allowed_variable;
 use super::{Level, Role, files, rustc_wrapper, syscalls};
 
 /// Limits for each process of a build, in seconds and bytes: several times what the course's own code needs.
@@ -54,8 +55,11 @@ pub fn exec_compiler(level: Level, mut arguments: impl Iterator<Item = OsString>
     let (scratch, tree) = (Path::new(&scratch), Path::new(&tree));
     create_directory(&tree.join("target"))?;
     for &(resource, limit) in COMPILER_LIMITS {
-        let limit = Some(getrlimit(resource).maximum.map_or(limit, |inherited| inherited.min(limit)));
-        setrlimit(resource, Rlimit { current: limit, maximum: limit })
+        let capped =
+            |limit: u64| Some(getrlimit(resource).maximum.map_or(limit, |inherited| inherited.min(limit)));
+        // The soft limit on CPU time sends SIGXCPU, which tells it from a kill by the machine.
+        let maximum = capped(limit + u64::from(resource == Resource::Cpu));
+        setrlimit(resource, Rlimit { current: capped(limit), maximum })
             .context("cannot set the compiler's resource limits")?;
     }
     let mut build = command(&program, scratch);
@@ -64,15 +68,15 @@ pub fn exec_compiler(level: Level, mut arguments: impl Iterator<Item = OsString>
     build.envs(["CARGO_TARGET_DIR", "CARGO_BUILD_BUILD_DIR"].map(|name| (name, &target)));
     // A submission shares most of its code with the baseline, so incremental compilation pays. A wrapper such as sccache
     // would compile outside the sandbox.
-    build.env("CARGO_INCREMENTAL", "1").env("RUSTC_WRAPPER", "").env("RUSTC_WORKSPACE_WRAPPER", "");
-    if let Level::Landlock(abi) = level {
-        let toolchain = toolchain_directory(tree)?;
-        rustc_wrapper::install(&mut build, abi, tree, &toolchain)?;
-        if abi > 1 {
-            // The wrapper narrows this for the students' crates.
-            let sources = vec![tree.to_owned(), std::env::current_exe()?];
-            files::restrict_compiler(abi, scratch, tree, &toolchain, sources)?;
-        }
+    build.env("CARGO_INCREMENTAL", "1").env("RUSTC_WORKSPACE_WRAPPER", "");
+    let (abi, toolchain) = match level {
+        Level::Landlock(abi) => (abi, toolchain_directory(tree)?),
+        Level::Limits | Level::Seccomp => (0, PathBuf::new()),
+    };
+    rustc_wrapper::install(&mut build, abi, tree, &toolchain)?;
+    if abi > 1 {
+        // The wrapper narrows this for the course's crates.
+        files::restrict_compiler(abi, scratch, tree, &toolchain, &[])?;
     }
     execute(level, Role::Compiler, build.args(arguments))
 }
@@ -89,16 +93,6 @@ fn command(program: &OsStr, scratch: &Path) -> Command {
     let variables = std::env::vars_os().filter(|(name, _)| is_allowed_variable(&name.to_string_lossy()));
     command.env_clear().envs(variables).env("TMPDIR", scratch);
     command
-}
-
-/// Returns whether student code may see an environment variable. CI platforms keep secrets in the
-/// environment.
-fn is_allowed_variable(name: &str) -> bool {
-    let is_standard = ["PATH", "HOME", "LANG", "LC_ALL", "LD_LIBRARY_PATH", "CC", "AR"].contains(&name);
-    let is_apple = ["SDKROOT", "DEVELOPER_DIR", "MACOSX_DEPLOYMENT_TARGET"].contains(&name);
-    let has_allowed_prefix = ["CARGO", "RUST", "TINYKV"].iter().any(|start| name.starts_with(start));
-    let is_secret = ["TOKEN", "SECRET", "PASSWORD", "CREDENTIAL"].iter().any(|word| name.contains(word));
-    is_standard || is_apple || (has_allowed_prefix && !is_secret)
 }
 
 fn create_directory(path: &Path) -> Result<()> {

@@ -7,15 +7,17 @@
 //! | restricted | by | module |
 //! |---|---|---|
 //! | reading and writing files | Landlock | `files` |
-//! | the hidden tests, while a student's crate is compiled | Landlock | `rustc_wrapper` |
+//! | the hidden tests and cargo's configuration, while a student's crate is compiled | Landlock | `rustc_wrapper` |
 //! | other processes, the network, file metadata | seccomp | `syscalls` |
-//! | the environment, the compiler's time and memory | `exec`, resource limits | `launch` |
+//! | the environment | `exec` | `environment` |
+//! | the compiler's time and memory | resource limits | `launch` |
 //! | a worker's time, memory and output | the supervisor | `labs::grade::worker` |
 //!
 //! Not every kernel supports all of these mechanisms, so the sandbox has several levels of strength. A
 //! process applies exactly the level that its command line names, or fails. `docs/src/sandbox.md` lists what
 //! each level enforces.
 
+mod environment;
 #[cfg(target_os = "linux")]
 mod files;
 mod launch;
@@ -95,14 +97,20 @@ impl Sandbox {
     }
 
     /// Checks that Landlock keeps student code from `paths`, which need not exist yet. `what` names them in the error.
+    /// The `course` selects the toolchain.
     ///
     /// # Errors
     /// One of them is in a directory that the compiler may read.
-    pub fn check_private<'a>(&self, what: &str, paths: impl IntoIterator<Item = &'a Path>) -> Result<()> {
+    pub fn check_private<'a>(
+        &self,
+        course: &Path,
+        what: &str,
+        paths: impl IntoIterator<Item = &'a Path>,
+    ) -> Result<()> {
         if !self.has_landlock() {
             return Ok(());
         }
-        let shared = files::shared_paths(&launch::toolchain_directory(Path::new("."))?);
+        let shared = files::shared_paths(&launch::toolchain_directory(course)?);
         let shared = Vec::from_iter(shared.iter().filter_map(|path| path.canonicalize().ok()));
         for path in paths {
             let existing =

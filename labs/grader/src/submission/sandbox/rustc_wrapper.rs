@@ -1,7 +1,8 @@
-//! Restricts which files rustc can read for each crate, as cargo's `RUSTC_WRAPPER`.
+//! Restricts what rustc can read for each crate, and reports if it exceeds a limit, as cargo's `RUSTC_WRAPPER`.
 //!
 //! Students' code is compiled only into libraries, and the instructor's added tests only into the program that runs the
-//! tests. So rustc cannot read the folder of those tests while it compiles a library.
+//! tests. So rustc cannot read the folder of those tests while it compiles a library. It can never read cargo's
+//! configuration.
 //!
 //! Version 1 of Landlock denies every rename across directories, and rustc renames its outputs out of temporary
 //! directories. With that version, the wrapper runs rustc twice for each crate:
@@ -18,20 +19,23 @@
 
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
-use std::os::unix::process::CommandExt;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, ExitStatus};
 
 use anyhow::{Context, Result, anyhow};
+use rustix::process::Signal;
 
-use super::files;
+use super::{environment, files};
 
 const ABI_VARIABLE: &str = "TINYKV_SANDBOX_ABI";
 const TREE_VARIABLE: &str = "TINYKV_SANDBOX_TREE";
 const TOOLCHAIN_VARIABLE: &str = "TINYKV_SANDBOX_TOOLCHAIN";
+/// The signals that end rustc at its limits on CPU time, file size, address space and stack.
+const LIMIT_SIGNALS: [Signal; 4] = [Signal::XCPU, Signal::XFSZ, Signal::ABORT, Signal::SEGV];
 
-/// Makes cargo call rustc through this program in the command `build`, with version `abi` of Landlock. Rustc may read the
-/// source folder `tree` and the folder `toolchain`.
+/// Makes cargo call rustc through this program in the command `build`, with version `abi` of Landlock, or 0 for
+/// none. Rustc may read the source folder `tree` and the folder `toolchain`.
 pub fn install(build: &mut Command, abi: u8, tree: &Path, toolchain: &Path) -> Result<()> {
     build.env("RUSTC_WRAPPER", std::env::current_exe()?).env(ABI_VARIABLE, abi.to_string());
     build.env(TREE_VARIABLE, std::path::absolute(tree)?).env(TOOLCHAIN_VARIABLE, toolchain);
@@ -51,33 +55,41 @@ fn run(rustc: &OsStr, arguments: &[OsString], abi: u8, tree: &Path, toolchain: &
     // Cargo's queries compile nothing, and it caps lints only for third-party crates, which hold no student
     // code.
     let is_exempt = |word: &OsString| word == "-vV" || word == "--print=cfg" || word == "--cap-lints";
-    if !arguments.iter().any(is_exempt) {
-        let is_program = arguments.windows(2).any(|pair| pair == ["--crate-type", "bin"]);
-        let sources = if is_program { vec![tree.to_owned()] } else { without_added_tests(tree)? };
-        if abi > 1 {
-            files::restrict_compiler(abi, &std::env::temp_dir(), tree, toolchain, sources)?;
-        } else if !check_included_files(rustc, arguments, tree, toolchain, sources)? {
-            std::process::exit(1);
-        }
+    let mut command = Command::new(rustc);
+    if arguments.iter().any(is_exempt) {
+        return Err(command.args(arguments).exec()).context("cannot run rustc");
     }
-    Err(Command::new(rustc).args(arguments).exec()).context("cannot run rustc")
+    let is_program = arguments.windows(2).any(|pair| pair == ["--crate-type", "bin"]);
+    let mut hidden = files::cargo_secrets(tree);
+    hidden.extend((!is_program).then(|| tree.join(course::added_tests::FOLDER)));
+    if abi > 0 {
+        command.env_clear().envs(environment::for_rustc());
+    }
+    if abi > 1 {
+        files::restrict_compiler(abi, &std::env::temp_dir(), tree, toolchain, &hidden)?;
+    } else if abi == 1 {
+        exit_on_failure(check_included_files(rustc, arguments, tree, toolchain, &hidden)?);
+    }
+    exit_on_failure(command.args(arguments).status().context("cannot run rustc")?);
+    std::process::exit(0)
 }
 
-/// Returns paths that cover all of `tree` but the folder of the added tests, because Landlock has no rule that denies.
-fn without_added_tests(tree: &Path) -> Result<Vec<PathBuf>> {
-    let (mut folder, mut paths) = (tree.to_owned(), Vec::new());
-    for name in Path::new(course::added_tests::FOLDER) {
-        let entries = std::fs::read_dir(&folder)?.collect::<Result<Vec<_>, _>>()?;
-        paths.extend(entries.iter().filter(|entry| entry.file_name() != name).map(std::fs::DirEntry::path));
-        folder.push(name);
-        if !folder.exists() {
-            break;
-        }
+/// Ends this process unless rustc has succeeded. If rustc has exceeded a limit, reports that as a compile error, so that
+/// only a build which the machine has stopped fails without one.
+fn exit_on_failure(status: ExitStatus) {
+    if LIMIT_SIGNALS.iter().any(|signal| status.signal() == Some(signal.as_raw())) {
+        let message = "the compiler exceeded its time or memory limit: look for macros, constants or types that expand forever";
+        let error = serde_json::json!({
+            "level": "error", "message": message, "rendered": message, "code": null, "spans": [], "children": [],
+        });
+        anstream::eprintln!("\n{error}");
     }
-    Ok(paths)
+    if !status.success() {
+        std::process::exit(status.code().unwrap_or(1));
+    }
 }
 
-/// Checks that a crate includes no forbidden file, and returns whether the check succeeded. It runs rustc
+/// Checks that a crate includes no forbidden file, and returns the status of the check. It runs rustc
 /// only far enough to expand macros, with file access restricted by Landlock.
 ///
 /// The real compilation follows as a second rustc run, which repeats any warnings. So this run's diagnostics
@@ -87,24 +99,24 @@ fn check_included_files(
     arguments: &[OsString],
     tree: &Path,
     toolchain: &Path,
-    sources: Vec<PathBuf>,
-) -> Result<bool> {
+    hidden: &[PathBuf],
+) -> Result<ExitStatus> {
     let scratch = tempfile::tempdir()?;
     let diagnostics = scratch.path().join("diagnostics");
     let mut first_pass = Command::new(rustc);
     first_pass.args(without_outputs(arguments)).args(["--emit=dep-info", "--out-dir"]).arg(scratch.path());
-    first_pass.stderr(File::create(&diagnostics)?);
+    first_pass.env_clear().envs(environment::for_rustc()).stderr(File::create(&diagnostics)?);
     // Landlock restricts the calling thread and its children, so the second pass is not affected.
-    let run_sandboxed = || -> Result<bool> {
-        files::restrict_compiler(1, scratch.path(), tree, toolchain, sources)?;
-        Ok(first_pass.status().context("cannot run rustc")?.success())
+    let run_sandboxed = || {
+        files::restrict_compiler(1, scratch.path(), tree, toolchain, hidden)?;
+        first_pass.status().context("cannot run rustc")
     };
     let joined = std::thread::scope(|scope| scope.spawn(run_sandboxed).join());
-    let has_expanded = joined.map_err(|_| anyhow!("the thread that runs rustc panicked"))??;
-    if !has_expanded {
+    let status = joined.map_err(|_| anyhow!("the thread that runs rustc panicked"))??;
+    if !status.success() {
         std::io::copy(&mut File::open(diagnostics)?, &mut std::io::stderr())?;
     }
-    Ok(has_expanded)
+    Ok(status)
 }
 
 /// Removes the arguments that say what rustc writes, and where.

@@ -18,9 +18,13 @@ pub mod files {
         _scratch: &Path,
         _tree: &Path,
         _toolchain: &Path,
-        _sources: Vec<PathBuf>,
+        _hidden: &[PathBuf],
     ) -> Result<()> {
         bail!("Landlock needs Linux")
+    }
+
+    pub fn cargo_secrets(_tree: &Path) -> Vec<PathBuf> {
+        Vec::new()
     }
 
     pub fn shared_paths(_toolchain: &Path) -> Vec<PathBuf> {

@@ -166,7 +166,7 @@ fn bad_download_entry_does_not_affect_other_submissions() {
 fn the_instructors_mistakes_are_found_before_the_course_is_opened() {
     let dir = folder(&["empty/.DS_Store", "tree/raft/src/lib.rs", "class/a.zip", "roster.csv"]);
     write(&dir.path().join("one.zip"), zipped(&["tinykv/raft/src/lib.rs"]));
-    write(&dir.path().join("newer/class.toml"), "version = 9");
+    write(&dir.path().join("newer/class.toml"), "version = 10");
     for (arguments, expected) in [
         ("--out out --from nowhere", "cannot open nowhere"),
         ("--out out nowhere.zip", "nowhere.zip does not exist"),

@@ -231,7 +231,7 @@ fn a_folder_of_release_e380d085_gives_the_same_gradebook() {
         assert_eq!(out.rows(None), before);
     }
     assert!(
-        out.read("class.toml").starts_with("version = 8") && out.read("index.html").contains("teams = true")
+        out.read("class.toml").starts_with("version = 9") && out.read("index.html").contains("teams = true")
     );
     let results = ResultStore::open(out.0.path()).unwrap();
     assert!(

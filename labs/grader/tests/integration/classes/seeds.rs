@@ -129,3 +129,15 @@ fn a_folder_of_format_7_keeps_its_own_key() {
     assert!(grade(&term, TARGETS[0], Argument::Key("a.key")).is_err());
     assert_eq!(grade(&term, TARGETS[0], Argument::None).unwrap().1, signature);
 }
+
+/// Rustup may have no default toolchain, and a student's checkout may select another.
+#[test]
+fn rustc_is_asked_only_in_the_folder_of_the_course() {
+    let term = term_with_keys();
+    term.put("bin/rustc", "#!/bin/sh\n[ -e rust-toolchain.toml ] && echo /usr");
+    let script = r#"chmod +x bin/rustc; PATH=$PWD/bin:$PATH "$0" grade 9z bin --key a.key --course "$1""#;
+    let mut shell = std::process::Command::new("sh");
+    shell.args(["-c", script, env!("CARGO_BIN_EXE_grader")]).arg(root()).current_dir(term.path(""));
+    let errors = String::from_utf8(shell.output().unwrap().stderr).unwrap();
+    assert!(errors.contains("9z") || errors.contains("does not offer Landlock"), "{errors}");
+}
