@@ -55,7 +55,10 @@ const TITLES: [(Column, &str); 13] = [
     (Column::Identifier, "identifier rosteridentifier"),
     (Column::Login, "login loginid sisloginid username user netid anmeldename benutzername nomdutilisateur"),
     (Column::Email, "email emailaddress mail studentemail"),
-    (Column::Github, "github githubusername githublogin"),
+    (
+        Column::Github,
+        "github githubusername githublogin githubaccount githubhandle gitlab gitlabusername gitlabaccount",
+    ),
     (Column::Section, "section sections sectionname"),
     (Column::Team, "team teamname group groupname gruppe groupe grupo gruppo groep grupa gruppa xiaozu"),
     (Column::Role, "role"),
@@ -214,7 +217,7 @@ impl Header {
             login: cell(Column::Login).trim_start_matches('#').to_owned(),
             email: cell(Column::Email),
             section: cell(Column::Section),
-            github: cell(Column::Github),
+            github: cell(Column::Github).trim_start_matches('@').to_owned(),
             team: cell(Column::Team),
             moodle_id: participant_number(&cell(Column::Participant)).unwrap_or_default().to_owned(),
             ..Student::default()

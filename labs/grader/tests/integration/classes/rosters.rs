@@ -126,3 +126,13 @@ fn grade_column_is_not_mistaken_for_the_partner_column() {
         assert_eq!(roster.expect(title).students[0].partners.len(), partners, "{title}");
     }
 }
+
+#[test]
+fn a_column_of_accounts_is_read_as_people_fill_it_in() {
+    for title in ["github", "GitHub account", "GitLab username"] {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, format!("name,login,{title}\nJane Doe,jdoe,@jane-d")).unwrap();
+        let student = grader::sources::roster::Roster::read(file.path()).unwrap().students.remove(0);
+        assert_eq!([student.login, student.github], ["jdoe", "jane-d"], "{title}");
+    }
+}
