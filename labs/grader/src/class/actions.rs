@@ -26,6 +26,10 @@ pub enum Problem {
     Changed,
     /// The grader found something that the instructor should look at.
     Review,
+    /// Two students, or a student and one of our solutions, have similar code.
+    Copy,
+    /// A cell is empty on purpose, or until a later collection. This alone needs no action.
+    Waiting,
 }
 
 impl Problem {
@@ -40,6 +44,8 @@ impl Problem {
             Problem::Conflict => "Conflicting submissions",
             Problem::Changed => "Changed",
             Problem::Review => "To review",
+            Problem::Copy => "Possible copy",
+            Problem::Waiting => "Waiting",
         }
     }
 
@@ -67,6 +73,16 @@ pub struct Action {
 impl Action {
     pub(super) fn new(problem: Problem, who: &str, what: String, student: Option<usize>) -> Action {
         Action { problem, who: who.to_owned(), what, student, code: None }
+    }
+
+    /// Returns an entry whose code follows from `facts` alone, so that an acknowledgement outlasts changes of its text.
+    pub(crate) fn coded(problem: Problem, who: &str, what: String, facts: &impl serde::Serialize) -> Action {
+        Action { code: Some(entry_code(facts)), ..Action::new(problem, who, what, None) }
+    }
+
+    /// Returns whether the entry belongs under "Needs action".
+    pub fn needs_action(&self) -> bool {
+        self.problem != Problem::Waiting
     }
 }
 

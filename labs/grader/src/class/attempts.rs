@@ -86,6 +86,12 @@ impl<'a> Attempt<'a> {
         attempts
     }
 
+    /// Dates this commit by its push, unless `submissions.csv` gives it a time.
+    pub fn set_push_time(&mut self, time: Time) {
+        let time = self.given_time.or(Some(time));
+        (self.time, self.last_time) = (time, time);
+    }
+
     /// Returns the key under which the match for `submitter` is remembered: the account if it has a
     /// number, and otherwise these files.
     pub fn key(&self, submitter: &Submitter) -> String {

@@ -65,7 +65,7 @@ impl Choice {
 impl<'a> Submissions<'a> {
     pub fn new(
         results: &ResultStore,
-        attempts: Vec<Attempt<'a>>,
+        mut attempts: Vec<Attempt<'a>>,
         mut assignment: Assignment,
         students: Vec<Student>,
         policy: &Policy,
@@ -110,8 +110,16 @@ impl<'a> Submissions<'a> {
             .map(RepositoryIndex)
             .zip(&attempts)
             .filter_map(|(n, attempt)| Some((n, Graph::new(attempt.timeline?))));
+        let graphs: HashMap<_, _> = graphs.collect();
+        for (RepositoryIndex(repository), graph) in &graphs {
+            for node in graph.nodes.iter() {
+                let name = node.commit.name(attempts[*repository].name);
+                let commit = attempts.binary_search_by_key(&&*name, |attempt| attempt.name).ok();
+                commit.zip(node.push_time).into_iter().for_each(|(n, time)| attempts[n].set_push_time(time));
+            }
+        }
         Ok(Submissions {
-            graphs: graphs.collect(),
+            graphs,
             memberships: Memberships::new(&attempts, &assignment, policy),
             chosen_commits,
             attempts,
@@ -154,6 +162,11 @@ impl<'a> Submissions<'a> {
     pub fn use_choice(&self, commit: &str, student: usize) {
         let chosen = self.index_of(commit).filter(|_| self.is_chosen_for(commit, student));
         chosen.and_then(|n| self.attempts[n].correction).into_iter().for_each(|row| row.is_used.set(true));
+    }
+
+    /// Returns a student of the roster, or a dropped one.
+    pub fn student(&self, student: usize) -> &Student {
+        &self.students[student]
     }
 
     /// Returns the students who get credit for the submission `n`, with their partners.

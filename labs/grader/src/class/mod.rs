@@ -19,17 +19,19 @@
 //! | [`calendar`] | finds the times at which the staff's job must collect |
 //! | `cells` | computes the raw points, the late penalty and the result of each part |
 //! | [`actions`] | defines the entries under "Needs action" |
+//! | `copies` | turns similar submissions into entries about students |
 //! | `released` | lists the cells that have changed since they were returned or written for import |
 //! | `terms` | keeps the results of one term out of the next |
 //! | [`scores`] | combines these steps |
 //!
-//! All of them follow one rule: a cell is either right, or empty with an entry under "Needs action".
+//! All of them follow one rule: a cell is either right, or empty with an entry.
 
 pub mod actions;
 mod attempts;
 pub mod calendar;
 pub(crate) mod cells;
 mod choice;
+mod copies;
 mod download_times;
 mod enrolment;
 pub mod entry;
@@ -63,6 +65,7 @@ use crate::sources::roster::Roster;
 use crate::sources::roster::index::Index;
 use crate::submission::test_version::TestVersion;
 use attempts::Attempt;
+pub(crate) use git::NOT_FETCHED;
 use ledger::Ledger;
 pub(crate) use policy::FILES as POLICY_FILES;
 use policy::Policy;
@@ -123,6 +126,13 @@ pub fn check_files(
     });
     let unread = policy.unread.iter().map(|(file, entry)| format!("in {file}: {entry}"));
     Ok(omitted.chain(unread).chain(policy.extensions.iter().filter_map(policy::Extension::mistake)).collect())
+}
+
+/// Removes those of `actions` that the instructor has acknowledged in the output folder `out`.
+pub(crate) fn remove_acknowledged(out: &Path, course: &Course, actions: &mut Vec<actions::Action>) {
+    if let Ok(policy) = Policy::read_tables(out, course, &[policy::ACKNOWLEDGED]) {
+        actions.retain(|action| !policy.acknowledges(action));
+    }
 }
 
 /// Records the tests that the course at `root` now has for each assignment in the output folder `out`. The next

@@ -153,6 +153,8 @@ pub enum Points {
     PercentOfWeight(f64),
     /// The part does not count for the student.
     Excused,
+    /// The cell stays empty, so that it is neither imported nor returned.
+    Withheld,
 }
 
 /// The students or the time in a row of `submissions.csv`. A row with both gives two corrections.
@@ -264,34 +266,38 @@ impl Policy {
         Ok(policy)
     }
 
-    /// Returns the file and the entry of each row that no rule has applied, and of each column that is not read.
-    /// `is_graded` says whether a target, such as `project2a`, has been graded.
-    pub fn unused(&self, is_graded: impl Fn(&str) -> bool) -> Vec<(&'static str, String)> {
-        let mut unused = self.unread.clone();
-        let mut check = |file, is_used: &Cell<bool>, at: &str, cause: &str| {
-            unused.extend(
-                (!is_used.get()).then(|| (file, format!("{at}: the row has no effect, because {cause}"))),
-            );
+    /// Returns the file and the entry of each row that no rule has applied, and of each column that is not read. The third
+    /// value is whether the row only waits for the grading of a part with a deadline. `is_graded` says whether a target,
+    /// such as `project2a`, has been graded.
+    pub fn unused(&self, is_graded: impl Fn(&str) -> bool) -> Vec<(&'static str, String, bool)> {
+        let mut unused =
+            Vec::from_iter(self.unread.iter().map(|(file, entry)| (*file, entry.clone(), false)));
+        let mut check = |file, is_used: &Cell<bool>, at: &str, cause: &str, is_early| {
+            let entry = format!("{at}: the row has no effect, because {cause}");
+            unused.extend((!is_used.get()).then_some((file, entry, is_early)));
         };
         for row in &self.deadlines {
             let cause = "other rows cover all of its parts, or the course omits them";
-            check(DEADLINES, &row.is_used, &row.at, cause);
+            check(DEADLINES, &row.is_used, &row.at, cause, false);
         }
         for row in &self.extensions {
-            check(EXTENSIONS, &row.is_used, &row.at, "the course omits its parts");
+            check(EXTENSIONS, &row.is_used, &row.at, "the course omits its parts", false);
         }
         for row in &self.overrides {
-            check(OVERRIDES, &row.is_used, &row.at, &format!("{} has not been graded", row.part));
+            let is_early = self.deadline(&row.part, "").is_some();
+            check(OVERRIDES, &row.is_used, &row.at, &format!("{} has not been graded", row.part), is_early);
         }
         for row in &self.corrections {
-            let (name, part) = (&row.submission, row.scope.target.trim_start_matches("project"));
-            let cause = match is_graded(&row.scope.target) {
+            let (name, target) = (&row.submission, &row.scope.target);
+            let part = target.trim_start_matches("project");
+            let is_early = !is_graded(target) && self.deadlines.iter().any(|due| due.scope.target == *target);
+            let cause = match is_graded(target) {
                 true => format!(
                     "there is no submission `{name}` for {part}, or another row or the platform overrules it"
                 ),
                 false => format!("{part} has not been graded: write the same part as for `grade-all`"),
             };
-            check(SUBMISSIONS, &row.is_used, &row.at, &cause);
+            check(SUBMISSIONS, &row.is_used, &row.at, &cause, is_early);
         }
         unused.dedup();
         unused
@@ -539,7 +545,11 @@ fn parse_points(cell: &str) -> Result<Points> {
     if ["excused", "ex"].contains(&&*simplified(cell)) {
         return Ok(Points::Excused);
     }
-    let (number, is_percent) = parse_amount(cell).context("write points, a percentage or `excused`")?;
+    if ["withheld", "withhold"].contains(&&*simplified(cell)) {
+        return Ok(Points::Withheld);
+    }
+    let (number, is_percent) =
+        parse_amount(cell).context("write points, a percentage, `excused` or `withheld`")?;
     Ok(if is_percent { Points::PercentOfWeight(number) } else { Points::Absolute(number) })
 }
 

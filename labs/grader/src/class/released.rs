@@ -87,7 +87,11 @@ impl Released {
                     let results = record.earlier_results(cell).join(" ");
                     let facts = [student.title(), student.shown_id(), &column.part, &results, &result(cell)];
                     let code = cell.final_points.map(|_| entry_code(&(facts, record.settled)));
-                    Action { code, ..action(Problem::Changed, text) }
+                    let is_waiting = code.is_none() && cell.needs_no_decision();
+                    Action {
+                        code,
+                        ..action(if is_waiting { Problem::Waiting } else { Problem::Changed }, text)
+                    }
                 });
                 let is_settled = changed.as_ref().is_some_and(|action| policy.acknowledges(action));
                 if is_settled {
@@ -135,6 +139,9 @@ impl Record {
 
     /// Remembers a new override of `cell`. Returns an entry if the student's work has since gained more points than it.
     fn apply_decision(&mut self, cell: &Cell) -> Option<String> {
+        if cell.is_withheld {
+            return None;
+        }
         let Some((old, new)) =
             self.decision.as_ref().zip(cell.decision.as_ref()).filter(|(old, new)| old.row == new.row)
         else {

@@ -195,6 +195,11 @@ impl Schedule<'_> {
         }
     }
 
+    /// Returns whether the student's deadline is known.
+    pub fn is_clear(&self) -> bool {
+        self.unclear_extension.is_none()
+    }
+
     /// Returns the reason why a student with `free` days left may submit without a penalty after the last of
     /// `downloads`, if that is possible. `advice` says how to settle that.
     pub fn why_still_open(&self, free: u32, downloads: &[Time], advice: &str) -> Option<String> {

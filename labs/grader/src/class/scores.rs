@@ -10,6 +10,7 @@ use super::attempts::{Attempt, download_times};
 pub(crate) use super::cells::number;
 use super::cells::{Cell, Column, StudentContext, Target};
 use super::choice::{Choice, Submissions};
+use super::copies;
 use super::ledger::Ledger;
 use super::owners::{self, Assignment};
 use super::policy::{DEADLINES, EXTENSIONS, Extension, Policy, SETTINGS};
@@ -17,7 +18,7 @@ use super::schedule::Exceptions;
 use crate::class::actions::{Action, Problem, entry_code};
 use crate::class::entry::Entry;
 use crate::results::store::ResultStore;
-use crate::similarity::winnowing::{self, SimilarPair};
+use crate::similarity::winnowing::SimilarPair;
 use crate::sources::download::names::Site;
 use crate::sources::roster::Student;
 use crate::submission::test_version::TestVersion;
@@ -32,6 +33,8 @@ pub struct Scores {
     pub targets: Vec<Sheet>,
     /// The path from the output folder to the pages of the course's book.
     pub book: String,
+    /// The addresses of the repositories whose failed fetch has an entry in a cell, which may be settled.
+    pub not_fetched: BTreeSet<String>,
 }
 
 /// The points of one student.
@@ -141,8 +144,9 @@ impl Class {
         };
         let rows = students.into_iter().zip(&cells).map(row).collect();
         let parts = columns.iter().map(|column| (column.part.clone(), column.weight)).collect();
+        let not_fetched = cells.iter().flatten().flat_map(|cell| cell.not_fetched.clone()).collect();
         let mut class = Class {
-            scores: Scores { parts, rows, targets: Vec::new(), book: ledger.book.clone() },
+            scores: Scores { parts, rows, targets: Vec::new(), book: ledger.book.clone(), not_fetched },
             columns,
             cells,
             uploads: Vec::new(),
@@ -167,12 +171,12 @@ impl Class {
         Ok(class)
     }
 
-    /// Returns whether the instructor has dropped `student`, or overridden all cells of the assignment that is being
-    /// added.
+    /// Returns whether the instructor has dropped `student`, or no cell of the assignment that is being added needs a
+    /// decision.
     fn is_decided(&self, student: usize) -> bool {
         let target = self.scores.targets.len();
         let cells = self.columns.iter().zip(self.cells.get(student).into_iter().flatten());
-        cells.filter(|(column, _)| column.targets.contains(&target)).all(|(_, cell)| cell.decision.is_some())
+        cells.filter(|(column, _)| column.targets.contains(&target)).all(|(_, cell)| cell.needs_no_decision())
     }
 
     /// Gives a code to each entry that the instructor may acknowledge, and removes the acknowledged ones. An entry that
@@ -185,7 +189,8 @@ impl Class {
                 cells.all(|(column, cell)| !column.targets.contains(&n) || cell.final_points.is_some())
             };
             for action in actions.iter_mut().filter(|action| action.student.is_none_or(is_filled)) {
-                if ![Problem::NotGraded, Problem::Unmatched, Problem::Changed].contains(&action.problem) {
+                use Problem::{Changed, Copy, NotGraded, Unmatched, Waiting};
+                if ![NotGraded, Unmatched, Changed, Copy, Waiting].contains(&action.problem) {
                     let id = action.student.and_then(|student| Some(rows.get(student)?.student.shown_id()));
                     action.code = Some(entry_code(&(&target, &action.who, id, &action.what)));
                 }
@@ -215,8 +220,13 @@ impl Class {
         let leftovers = exceptions.take_rows_of_dropped(self.scores.rows.len(), may_be_enrolled);
         let mistakes = exceptions.policy.extensions.iter().filter_map(Extension::mistake);
         let unused = exceptions.policy.unused(|target| ledger.targets.contains_key(target));
-        let rows =
-            mistakes.map(|text| (EXTENSIONS, text)).chain(unused).map(|(file, text)| review(file, text));
+        // On git, each part is graded after its deadline.
+        let is_git = ledger.timelines.last_graded(&ledger.latest).is_some();
+        let unused = unused.into_iter().map(|(file, text, is_early)| match is_early && is_git {
+            true => Action::new(Problem::Waiting, file, text, None),
+            false => review(file, text),
+        });
+        let rows = mistakes.map(|text| review(EXTENSIONS, text)).chain(unused);
         leftovers.into_iter().map(leftover).chain(anonymous).chain(rows).collect()
     }
 
@@ -232,8 +242,7 @@ impl Class {
             let weight: f64 = due.clone().map(|(column, _)| column.weight).sum();
             let points: Option<f64> = due.map(|(_, cell)| cell.final_points).sum();
             sheet.percents.extend(points.filter(|_| weight > 0.0).map(|points| points * 100.0 / weight));
-            // An override settles the matter.
-            if !choice.remark.is_empty() && target_cells.any(|(_, cell)| cell.decision.is_none()) {
+            if !choice.remark.is_empty() && target_cells.any(|(_, cell)| !cell.needs_no_decision()) {
                 row.remarks.push(format!(
                     "{}: {}",
                     sheet.target.trim_start_matches("project"),
@@ -441,17 +450,7 @@ impl Sheet {
         let file = |n: &usize| {
             results.grade_for(submissions.attempts[*n].name, name).map(|grade| results.file(grade))
         };
-        let teams: HashMap<&str, _> =
-            shown_attempts.iter().map(|n| (submissions.attempts[*n].name, submissions.team_of(*n))).collect();
-        let is_relevant = |pair: &&SimilarPair| match pair.names.each_ref().map(|name| teams.get(&**name)) {
-            [Some(first_team), Some(second_team)] => first_team.is_disjoint(second_team),
-            // The other side is another class or a solution, unless it is a submission that no longer counts.
-            _ => pair
-                .names
-                .iter()
-                .all(|name| teams.contains_key(&**name) || !target.submissions.contains_key(name)),
-        };
-        let similar = winnowing::shown(target.similar.iter().filter(is_relevant));
+        let (similar, actions) = copies::find(name, target, &submissions);
         let (files, counted) = (
             shown_attempts.iter().map(|n| file(n).unwrap_or_default()).collect(),
             choices.iter().map(position).collect(),
@@ -466,7 +465,7 @@ impl Sheet {
             counted,
             percents: Vec::new(),
             superseded,
-            actions: Vec::new(),
+            actions,
             skipped: target.skipped.clone(),
             similar,
         }

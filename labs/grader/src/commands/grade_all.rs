@@ -11,7 +11,7 @@ use super::gradebook::{rewrite, summarize};
 use crate::class::{self, ledger::Ledger, rounds};
 use crate::commands::progress::Progress;
 use crate::files;
-use crate::results::store::{ResultStore, Standing};
+use crate::results::store::ResultStore;
 use crate::similarity::winnowing::{self, Prints, SimilarPair, Source};
 use crate::similarity::{Check, Code, Fingerprints};
 use crate::sources::collection::Collection;
@@ -115,10 +115,12 @@ impl<'a> Run<'a> {
                 Err(error) => progress.end(&format!("not graded: {}", plain(error)), false),
             }
             self.failed_count += usize::from(outcome.is_err());
-            let grade = results.grade_for(&submission.name, &self.target);
-            let is_accepted = grade.is_some_and(|grade| grade.status != Standing::Rejected);
-            let prepared = self.grader.selected_submission().filter(|_| outcome.is_ok() && is_accepted);
-            self.similarity.add(&submission.name, &prepared.map(Code::of).unwrap_or_default());
+            // Code is compared whether or not it has a result.
+            let code = match self.grader.selected_submission().filter(|_| outcome.is_ok()) {
+                Some(prepared) if !prepared.written.is_empty() => Code::of(prepared),
+                _ => Code::read(path, &self.grader.build_dir.preparer.rules),
+            };
+            self.similarity.add(&submission.name, &code);
             outcome.map(|points| points.is_some())
         })?;
         self.graded_count += progress.rate().0 as usize;
@@ -146,8 +148,8 @@ impl<'a> Run<'a> {
 
 /// Returns the line that counts the similar `pairs` on the class page.
 fn describe_matches(pairs: &[SimilarPair], has_references: bool) -> String {
-    let [copies, solved] =
-        [Source::Reference, Source::SolvedTree].map(|source| winnowing::matched_with(pairs, source).len());
+    let [copies, solved, of_others] = [Source::Reference, Source::SolvedTree, Source::OtherSolution]
+        .map(|source| winnowing::matched_with(pairs, source).len());
     let mut line = match has_references {
         true => {
             format!("{} the reference solution", count(copies, "submission matches", "submissions match"))
@@ -157,9 +159,11 @@ fn describe_matches(pairs: &[SimilarPair], has_references: bool) -> String {
     if solved > 0 {
         line += &format!(", and {} it from a tree that was handed out solved", count(solved, "has", "have"));
     }
+    if of_others > 0 {
+        line += &format!("; {} another of our solutions", count(of_others, "matches", "match"));
+    }
     let others = pairs.iter().filter(|pair| pair.source() == Source::Submission).count();
-    let bound = if others == winnowing::PAIRS_MAX { "at least " } else { "" };
-    format!("{line}; {bound}{} similar", count(others, "pair of submissions is", "pairs of submissions are"))
+    format!("{line}; {} similar", count(others, "pair of submissions is", "pairs of submissions are"))
 }
 
 /// Grades one submission and returns its points as text, or `None` if its stored result is still current. A

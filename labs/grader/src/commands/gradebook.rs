@@ -89,12 +89,17 @@ pub fn read_roster(file: &Path, out: &Path) -> Result<Roster> {
 /// Prints how many problems of each kind need the instructor's attention, and the paths of the gradebook and
 /// of the HTML report on the class. The last line says so if a submission is unmatched.
 pub fn summarize(scores: &Scores, out: &Path) {
-    for sheet in scores.targets.iter().filter(|sheet| !sheet.actions.is_empty()) {
-        let mut counts = BTreeMap::new();
+    for sheet in &scores.targets {
+        let (mut counts, target) = (BTreeMap::new(), plain(&sheet.target));
         sheet.actions.iter().for_each(|action| *counts.entry(action.problem).or_insert(0) += 1);
+        if let Some(n) = counts.remove(&Problem::Waiting) {
+            say(format!("{target} has {} under \"Waiting\"", count(n, "entry", "entries")));
+        }
         let counts: Vec<_> =
             counts.iter().map(|(kind, n)| format!("{}: {n}", kind.title().to_lowercase())).collect();
-        say(format!("{} needs action from the instructor ({})", plain(&sheet.target), counts.join(", ")));
+        if !counts.is_empty() {
+            say(format!("{target} needs action from the instructor ({})", counts.join(", ")));
+        }
     }
     let [table, page] = ["gradebook.csv", "index.html"].map(|file| out.join(file));
     say(format!(

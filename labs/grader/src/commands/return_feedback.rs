@@ -13,7 +13,7 @@ use crate::class::scores::{Class, number};
 use crate::class::{self, ledger::Ledger};
 use crate::output::platforms::summary;
 use crate::results::store::ResultStore;
-use crate::sources::collection::{Collection, FEEDBACK_BRANCH, Remote};
+use crate::sources::collection::{Collection, FEEDBACK_BRANCH, Remote, submitter};
 use crate::text::plain;
 
 /// The feedback for one repository.
@@ -25,7 +25,8 @@ struct Page {
 }
 
 /// Pushes the feedback for `target` from the output folder `out` to the repositories of `collection`, except those whose
-/// addresses are in `served`. Adds the address of each successful push to it, and returns the errors of the others.
+/// addresses are in `served`. Adds the address of each successful push to it, and returns the name and the error of each
+/// other repository.
 ///
 /// # Errors
 /// `target` has no results, or one of the instructor's files is invalid.
@@ -35,17 +36,17 @@ pub fn return_feedback(
     target: &str,
     (course, config): (&Course, &CourseConfig),
     served: &mut BTreeSet<String>,
-) -> Result<Vec<String>> {
+) -> Result<Vec<(String, String)>> {
     let target = config.target(course, target)?.0;
     let (class, mut released) = class::compute(out, None, None, course, config)?;
     let index = class.scores.targets.iter().position(|sheet| sheet.target == target);
     let index =
         index.with_context(|| format!("{target} has no results in {}: grade it first", out.display()))?;
     let ledger = Ledger::open(out, &ResultStore::open(out)?)?;
-    let mut pages = pages(&class, index, &ledger);
-    pages.retain(|address, _| !served.contains(*address));
+    let mut pages = readdress(pages(&class, index, &ledger), &class, collection);
+    pages.retain(|address, _| !served.contains(address));
     let texts =
-        pages.iter().map(|(address, page)| (*address, Vec::from_iter(page.sections.clone()).join("\n")));
+        pages.iter().map(|(address, page)| (&**address, Vec::from_iter(page.sections.clone()).join("\n")));
     let mut errors = Vec::new();
     collection.push_feedback(
         remote,
@@ -59,11 +60,11 @@ pub fn return_feedback(
                     .iter()
                     .for_each(|(row, column)| released.add_feedback(&class, *row, *column));
             }
-            Err(error) => errors.push(format!("{name}: {}", plain(&format!("{error:#}")))),
+            Err(error) => errors.push((name.to_owned(), plain(&format!("{error:#}")))),
         },
     );
     released.save(out)?;
-    errors.iter().for_each(say);
+    errors.iter().for_each(|(name, error)| say(format!("{name}: {error}")));
     let pushed = count(pages.len() - errors.len(), "repository has", "repositories have");
     say(format!(
         "{pushed} feedback on the branch {FEEDBACK_BRANCH}; {} could not be pushed to",
@@ -98,6 +99,20 @@ fn pages<'a>(class: &Class, index: usize, ledger: &'a Ledger) -> BTreeMap<&'a st
         }
     }
     pages
+}
+
+/// Returns `pages` by the addresses that their students now have. A repository may have been renamed since it was graded.
+fn readdress(pages: BTreeMap<&str, Page>, class: &Class, collection: &Collection) -> BTreeMap<String, Page> {
+    let mut readdressed = BTreeMap::<String, Page>::new();
+    for (address, Page { sections, cells }) in pages {
+        let students =
+            Vec::from_iter(cells.iter().map(|(row, _)| submitter(&class.scores.rows[*row].student)));
+        let address = collection.new_address(address, &students).unwrap_or_else(|| address.to_owned());
+        let page = readdressed.entry(address).or_default();
+        page.sections.extend(sections);
+        page.cells.extend(cells);
+    }
+    readdressed
 }
 
 /// Describes one cell. A repository that `is_shared` must not show one student's extension or override to another.

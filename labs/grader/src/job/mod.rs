@@ -8,17 +8,20 @@
 //! | `settings` | the paths and the circumstances of a run |
 //! | `state` | the work and the problems that a run leaves to the next |
 //! | `staff` | pulls and pushes the staff's repository |
+//! | `repositories` | the entries about single repositories |
 //! | `machine` | checks the key and the sandbox, and grades |
 //! | `summary` | writes `class/README.md` |
 //!
 //! The invariants are:
 //!
 //! 1. A collection that is due is made and saved first, whatever else is wrong.
-//! 2. Work stays in the state until it is done. While a problem remains, each run tries again, and fails.
+//! 2. Work stays in the state until it is done. A problem that two runs in a row have is retried daily, at each
+//!    deadline and after each change. Only those runs fail, and none does after a decision about one student.
 //! 3. A run that cannot grade saves nothing but a collection that is due.
 //! 4. Standard error never names a student. Standard output does, and goes to `class/job/log.txt`.
 
 mod machine;
+mod repositories;
 mod run;
 mod settings;
 mod staff;
@@ -71,6 +74,7 @@ pub fn main(flags: &Flags) -> Result<u8> {
     let server = variable("GITHUB_SERVER_URL").or(variable("CI_SERVER_URL"));
     let settings = Settings {
         branch: variable("CI_DEFAULT_BRANCH"),
+        is_on_ci: settings::is_on_ci(),
         grades_all: flags.all,
         feedback: variable("FEEDBACK"),
         remote: Remote::new(server.zip(variable("CLASS_TOKEN")), None),

@@ -1,5 +1,6 @@
 //! The steps of one run: collect, grade, return feedback, rehearse the next deadline, and summarize.
 
+use std::collections::{BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
@@ -8,18 +9,24 @@ use course::config::{self, CourseConfig};
 use course::manifest::Course;
 
 use super::machine::{Machine, Progress};
-use super::settings::{GRADES, REPOSITORIES, ROSTER, STATE, Settings, announce, is_on_ci};
+use super::repositories;
+use super::settings::{GRADES, REPOSITORIES, ROSTER, STATE, Settings, announce};
 use super::staff::{self, Conflict, Staff};
 use super::state::State;
 use super::summary::{self, Problem};
+use crate::class::actions::{self, Action};
 use crate::class::ledger::Ledger;
-use crate::class::{self, actions, calendar};
+use crate::class::{self, calendar};
 use crate::commands::{gradebook, return_feedback::return_feedback};
 use crate::files;
 use crate::output::entries;
 use crate::results::store::{ResultStore, TABLES};
-use crate::sources::collection::{self, Addresses, Collection, Fetcher, Recorded};
+use crate::sources::collection::{self, Addresses, Collection, Fetcher, Recorded, Status};
 use crate::sources::table;
+
+/// The number of seconds after which an unchanged problem is retried. Hourly runs then retry it at the same hour.
+const RETRY_SECONDS: i64 = 23 * 3600 + 1800;
+const NOT_SAVED: &str = "the results cannot be pushed to the staff's repository";
 
 /// The end of a run.
 pub enum Outcome {
@@ -40,6 +47,8 @@ struct Run<'a> {
     staff: Staff,
     state: State,
     problems: Vec<Problem>,
+    /// The open entries about single repositories.
+    entries: Vec<Action>,
     /// The start of the run, in seconds since 1970.
     now: i64,
     /// Whether the run has pulled commits after it read the instructor's files.
@@ -56,7 +65,7 @@ pub fn run(settings: &Settings, machine: &dyn Machine) -> Result<Outcome> {
     let root = &settings.root;
     let course_version = staff::course_version(root)?;
     let staff = Staff::lock(root, settings.branch.clone())?;
-    if !is_on_ci() {
+    if !settings.is_on_ci {
         staff.check_is_private()?;
     }
     if staff.stage()? {
@@ -65,7 +74,7 @@ pub fn run(settings: &Settings, machine: &dyn Machine) -> Result<Outcome> {
         staff.commit("Keep the work of an interrupted run")?;
     }
     // Without the server, the run still collects into this clone. Its next push reports the error.
-    let old_tip = staff.server_tip().filter(|_| !is_on_ci());
+    let old_tip = staff.server_tip().filter(|_| !settings.is_on_ci);
     let pulled = staff.pull();
     if staff::course_version(root)? != course_version {
         return Ok(Outcome::CourseHasChanged);
@@ -81,6 +90,7 @@ pub fn run(settings: &Settings, machine: &dyn Machine) -> Result<Outcome> {
         staff,
         state,
         problems: Vec::new(),
+        entries: Vec::new(),
         now,
         is_outdated: false,
         is_saved: true,
@@ -113,10 +123,15 @@ impl Run<'_> {
         let hash =
             |secret: String| staff::hash(&self.settings.root, &String::from_iter(secret.split_whitespace()));
         let key = key.map(hash).transpose()?;
-        let is_idle = key.as_ref().is_some_and(|key| State::is_idle(&self.path(STATE), key));
-        if is_idle && !is_changed && !is_due && self.settings.feedback.is_none() && self.problems.is_empty() {
-            announce("Nothing to do.");
-            return self.push().map(|()| String::new());
+        let is_idle = key.as_ref().is_some_and(|key| State::is_idle(&self.path(STATE), key, self.now));
+        if is_idle && !is_changed && self.settings.feedback.is_none() && self.problems.is_empty() {
+            self.push()?;
+            // The summary changes only if pushes have begun or ceased to fail.
+            if self.is_saved != self.state.problems.iter().any(|title| title == NOT_SAVED) {
+                announce("Nothing to do.");
+                self.problems.clear();
+                return Ok(String::new());
+            }
         }
         if is_changed {
             self.state.collected = None;
@@ -127,12 +142,16 @@ impl Run<'_> {
         self.accept_request(course.as_ref());
         if is_changed || is_due {
             self.collect(Recorded::All);
-        } else if !self.state.problems.is_empty() {
+        } else if !self.state.problems.is_empty() || !self.status().failed.is_empty() {
             // The problem may hide a deadline, or be that a repository was missed.
             self.collect(Recorded::Changes);
         }
+        // A server may refuse only new commits.
+        if self.settings.is_on_ci && !(self.state.pending.is_empty() && self.state.incomplete.is_empty()) {
+            self.state.parent = None;
+        }
         self.save("Collect the class", None)?;
-        if let Some((course, config)) = &course {
+        if let Some((course, config)) = course.as_ref().filter(|_| self.keeps_results()) {
             self.grade(course, config)?;
             self.rehearse(course_version, course, config);
         }
@@ -146,7 +165,7 @@ impl Run<'_> {
         }
         self.staff.discard()?;
         self.push()?;
-        Ok(summary::render(&State::default(), &self.problems, self.now, &[], ""))
+        Ok(summary::render(&State::default(), &self.problems, self.now, &[], (&[], "")))
     }
 
     /// Returns the course, if it and the instructor's files are fit for grading.
@@ -197,13 +216,9 @@ impl Run<'_> {
         let fetcher = Fetcher { folder: &self.path(REPOSITORIES), remote: &self.settings.remote };
         let collected = collection::collect_unattended(&fetcher, addresses.as_ref(), recorded);
         let Some(collected) = self.attempt("the collection has failed", collected) else { return false };
-        if !collected.failures.is_empty() {
-            let (failed, total) = (collected.failures.len(), collected.total);
-            let advice = match collected.has_fetched {
-                true => "create them, or correct the roster",
-                false => "check the server, class/repository.txt, and CLASS_TOKEN or the credentials of git",
-            };
-            let title = format!("{failed} of {total} repositories cannot be fetched: {advice}");
+        if !collected.has_fetched && !collected.failures.is_empty() {
+            let advice = "check the server, class/repository.txt, and CLASS_TOKEN or the credentials of git";
+            let title = format!("{0} of {0} repositories cannot be fetched: {advice}", collected.total);
             self.report(&title, &collected.failures.join("\n"));
         }
         let since = self.state.collected.filter(|_| !collected.has_recovered).unwrap_or(i64::MIN);
@@ -218,22 +233,28 @@ impl Run<'_> {
 
     /// Grades the pending targets until the time is up, returns the requested feedback, and writes the gradebook.
     fn grade(&mut self, course: &Course, config: &CourseConfig) -> Result<()> {
-        // Free late days are used up in the order of the deadlines.
         let mut targets = self.due_targets();
         let has_collection = Collection::open(&self.path(REPOSITORIES))
             .is_ok_and(|found| found.is_some_and(|found| !found.is_empty()));
         self.state.pending.append(&mut self.state.incomplete);
         targets.retain(|target| self.state.pending.contains(target) && config.target(course, target).is_ok());
         self.state.pending = targets.iter().cloned().collect();
-        for target in targets.iter().filter(|_| has_collection) {
-            if Instant::now() >= self.settings.stop_at {
+        // A target without grades comes first. It is completed after earlier ones, which may use up free late days.
+        let is_new = |target: &&String| !self.path("class/import").join(target).exists();
+        let mut queue =
+            VecDeque::from_iter(targets.iter().filter(is_new).chain(targets.iter().skip_while(is_new)));
+        while let Some(target) = queue.pop_front() {
+            if !has_collection || Instant::now() >= self.settings.stop_at || !self.keeps_results() {
                 break;
             }
             announce(&format!("Grading {target}."));
             let progress = self.machine.grade(target, self.settings.stop_at);
             if self.attempt(&format!("{target} cannot be graded"), progress) == Some(Progress::Finished) {
                 self.state.pending.remove(target);
+                self.state.pending.extend(queue.front().copied().cloned());
                 self.save(&format!("Grade {target}"), None)?;
+            } else {
+                queue.retain(|other| *other != target);
             }
         }
         // Feedback leaves only if the repository can record that.
@@ -250,20 +271,14 @@ impl Run<'_> {
             announce("Returning feedback.");
             let returned = Collection::open(&self.path(REPOSITORIES)).and_then(|collection| {
                 let repositories = (&collection.context("nothing was collected")?, &self.settings.remote);
-                let errors = return_feedback(
-                    repositories,
-                    &self.path(GRADES),
-                    &target,
-                    (course, config),
-                    &mut served,
-                )?;
-                ensure!(errors.is_empty(), errors.join("\n"));
-                Ok(())
+                return_feedback(repositories, &self.path(GRADES), &target, (course, config), &mut served)
             });
-            let title = format!(
-                "the feedback for {target} has not reached all students: check that git may push to them"
-            );
-            if self.attempt(&title, returned).is_none() {
+            let title = format!("the feedback for {target} has not reached all students");
+            let is_done = self.attempt(&title, returned).is_some_and(|errors| {
+                let entries = errors.iter().map(|error| repositories::without_feedback(&target, error));
+                !self.report_entries(entries.collect(), |_| format!("{title}: see the entries"))
+            });
+            if !is_done {
                 self.state.feedback.insert(target, served);
             }
         }
@@ -288,10 +303,11 @@ impl Run<'_> {
         }
         let Some(scores) = scores else { return Ok(()) };
         let due = self.due_targets();
-        for sheet in scores
-            .targets
-            .iter()
-            .filter(|sheet| targets.contains(&sheet.target) && due.contains(&sheet.target))
+        // The entries of a pending target may disappear when it is graded.
+        let sheets =
+            Vec::from_iter(scores.targets.iter().filter(|sheet| !self.state.pending.contains(&sheet.target)));
+        for sheet in
+            sheets.iter().filter(|sheet| targets.contains(&sheet.target) && due.contains(&sheet.target))
         {
             if sheet.actions.iter().any(|action| action.problem == actions::Problem::NotGraded) {
                 self.report(
@@ -301,7 +317,21 @@ impl Run<'_> {
                 self.state.incomplete.insert(sheet.target.clone());
             }
         }
-        files::put(&self.path(STATE).join("entries.md"), &entries::render(&scores))
+        self.report_not_fetched(&scores.not_fetched, repositories::not_fetched_in(&sheets));
+        files::put(&self.path(STATE).join("entries.md"), &entries::render(&sheets, &scores.rows))
+    }
+
+    /// Reports the repositories that cannot be fetched. Cells have the entries for the addresses `in_cells`, of which
+    /// `open` are not settled. The others get entries of their own.
+    fn report_not_fetched(&mut self, in_cells: &BTreeSet<String>, open: Vec<&Action>) {
+        let Status { failed, total, .. } = self.status();
+        let advice = "create them, correct the roster, or settle their entries";
+        let title = |count| format!("{count} of {total} repositories cannot be fetched: {advice}");
+        if !open.is_empty() {
+            self.report(&title(open.len()), &describe(open));
+        }
+        let others = failed.iter().filter(|(address, _)| !in_cells.contains(*address));
+        self.report_entries(others.map(|(_, failure)| repositories::not_fetched(failure)).collect(), title);
     }
 
     /// Builds the tests for the next deadline, once for each version of the course.
@@ -309,7 +339,10 @@ impl Run<'_> {
         let passed = self.due_targets();
         let mut later = self.state.targets_between(self.now, i64::MAX).into_iter();
         let next = later.find(|target| !passed.contains(target) && config.target(course, target).is_ok());
-        let Some(target) = next.filter(|_| Instant::now() < self.settings.stop_at) else { return };
+        let Some(target) = next.filter(|_| Instant::now() < self.settings.stop_at && self.keeps_results())
+        else {
+            return;
+        };
         let rehearsal = format!("{course_version} {target}");
         if self.state.rehearsed != rehearsal {
             announce(&format!("Building the tests of {target}."));
@@ -323,22 +356,35 @@ impl Run<'_> {
     /// Saves the problems and the summary, and returns that. `key` is the hash of the key, if the run has one.
     fn finish(&mut self, key: Option<&str>) -> Result<String> {
         let entries = course::read_text(self.path(STATE).join("entries.md")).unwrap_or_default();
-        let trimmed = collection::trimmed_repositories(&self.path(REPOSITORIES)).unwrap_or_default();
-        let render = |run: &Run<'_>| summary::render(&run.state, &run.problems, run.now, &trimmed, &entries);
-        self.state.problems = self.problems.iter().map(|problem| problem.title.clone()).collect();
+        let status = self.status();
+        if entries.is_empty() {
+            self.report_not_fetched(&BTreeSet::new(), Vec::new());
+        }
+        let public = status.public.iter().map(|name| repositories::public(name)).collect();
+        self.report_entries(public, |count| format!("{count} of {} repositories are public", status.total));
+        let render = |run: &Run<'_>| {
+            summary::render(&run.state, &run.problems, run.now, &status.trimmed, (&run.entries, &entries))
+        };
+        let titles = self.problems.iter().filter_map(|problem| problem.title.split(" (").next());
+        let earlier = std::mem::replace(&mut self.state.problems, titles.map(str::to_owned).collect());
+        let is_out_of_time = !self.state.pending.is_empty() && Instant::now() >= self.settings.stop_at;
+        let is_stuck = !earlier.is_empty() && earlier == self.state.problems && !is_out_of_time;
+        // A settled repository is retried too, because its work may change a cell.
+        let retry = (is_stuck || !status.failed.is_empty()).then_some(self.now + RETRY_SECONDS);
+        let until = self.state.next_collection(self.now).into_iter().chain(retry).min().unwrap_or(i64::MAX);
         files::put(&self.path("class/README.md"), &render(self))?;
-        self.save("Update the gradebook", key.filter(|_| !self.state.is_unfinished()))?;
+        let key = key.filter(|_| is_stuck || !self.state.is_unfinished());
+        self.save("Update the gradebook", key.map(|key| (until, key)))?;
         if self.is_saved {
             announce("The summary is in class/README.md.");
         }
         Ok(render(self))
     }
 
-    /// Commits and pushes the folder `class`, if it has changed. With `idle_key`, the hash of the key, the job has finished all
-    /// work.
-    fn save(&mut self, message: &str, idle_key: Option<&str>) -> Result<()> {
+    /// Commits and pushes the folder `class`, if it has changed. `idle` has the time until which no run has work, and the
+    /// hash of the key.
+    fn save(&mut self, message: &str, idle: Option<(i64, &str)>) -> Result<()> {
         let folder = self.path(STATE);
-        let idle = idle_key.map(|key| (self.state.next_collection(self.now).unwrap_or(i64::MAX), key));
         self.state.write(&folder, idle)?;
         if self.staff.stage()? || self.state.parent != self.staff.parent()? {
             self.state.parent = (!self.is_outdated).then_some(self.staff.head()?);
@@ -350,21 +396,29 @@ impl Run<'_> {
         self.push()
     }
 
-    /// Pushes the commits of this clone. After a refusal the run continues, because its clone may keep the work.
+    /// Pushes the commits of this clone. A refusal is a problem, and does not end the run.
     fn push(&mut self) -> Result<()> {
-        const TITLE: &str = "the results cannot be pushed to the staff's repository";
         let head = self.staff.head()?;
         let pushed = self.staff.push();
         self.is_outdated |= self.staff.head()? != head;
         self.is_saved = pushed.is_ok();
-        self.problems.retain(|problem| !problem.title.starts_with(TITLE));
+        self.problems.retain(|problem| !problem.title.starts_with(NOT_SAVED));
         match pushed {
             Err(error) if error.is::<Conflict>() => return Err(error),
             // The summary cannot be saved, so the log must have the cause.
-            Err(error) => self.report(&format!("{TITLE} ({error:#})"), ""),
+            Err(error) => self.report(&format!("{NOT_SAVED} ({error:#})"), ""),
             Ok(()) => {}
         }
         Ok(())
+    }
+
+    /// Returns whether further work would outlast this run. A platform discards the clone.
+    fn keeps_results(&self) -> bool {
+        self.is_saved || !self.settings.is_on_ci
+    }
+
+    fn status(&self) -> Status {
+        Status::read(&self.path(REPOSITORIES))
     }
 
     /// Returns the targets whose deadlines have passed, in their order.
@@ -383,6 +437,20 @@ impl Run<'_> {
         result.inspect_err(|error| self.report(title, &format!("{error:#}").replace(&root, ""))).ok()
     }
 
+    /// Lists those of `entries` that the instructor has not acknowledged, and returns whether there are any. They are a
+    /// problem, whose `title` depends on their number.
+    fn report_entries(&mut self, mut entries: Vec<Action>, title: impl Fn(usize) -> String) -> bool {
+        if let Ok(course) = Course::load(&self.settings.root) {
+            class::remove_acknowledged(&self.path(GRADES), &course, &mut entries);
+        }
+        let is_open = !entries.is_empty();
+        if is_open {
+            self.report(&title(entries.len()), &describe(&entries));
+        }
+        self.entries.extend(entries);
+        is_open
+    }
+
     fn report(&mut self, title: &str, details: &str) {
         self.problems.push(Problem { title: title.to_owned(), details: details.to_owned() });
     }
@@ -390,6 +458,10 @@ impl Run<'_> {
     fn path(&self, relative: &str) -> PathBuf {
         self.settings.root.join(relative)
     }
+}
+
+fn describe<'a>(entries: impl IntoIterator<Item = &'a Action>) -> String {
+    Vec::from_iter(entries.into_iter().map(|entry| format!("{}: {}", entry.who, entry.what))).join("\n")
 }
 
 /// Returns the first line of `file` that is not a comment, if there is one.

@@ -18,6 +18,8 @@ pub struct Settings {
     pub root: PathBuf,
     /// The default branch, if it may not be checked out.
     pub branch: Option<String>,
+    /// Whether the clone is that of a CI platform, which discards it after the run.
+    pub is_on_ci: bool,
     /// Whether to grade each part whose deadline has passed.
     pub grades_all: bool,
     /// The part whose feedback the instructor asks for.

@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::{Context, Result, bail, ensure};
 
 use super::settings::{CLASS, STATE, announce};
-use crate::sources::collection::{git as bounded, identity};
+use crate::sources::collection::{Anonymous, git as bounded, identity};
 
 /// The number of pushes after which a save gives up, because others keep pushing.
 const PUSHES_MAX: usize = 3;
@@ -35,22 +35,11 @@ impl Staff {
     /// Fails if the server shows the repository to a client without credentials.
     pub fn check_is_private(&self) -> Result<()> {
         let origin = self.git(&["remote", "get-url", "origin"])?;
-        let address = identity(&origin);
-        if address.starts_with(['/', '.']) || !origin.contains(':') {
-            return Ok(());
-        }
-        // The port of ssh is not that of the web server.
-        let address = match (origin.split_once("://"), address.split_once('/')) {
-            (Some((scheme @ ("http" | "https"), _)), _) => format!("{scheme}://{address}"),
-            (_, Some((host, path))) => format!("https://{}/{path}", host.split(':').next().unwrap_or(host)),
-            _ => return Ok(()),
-        };
-        let mut git = Command::new("git");
-        git.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path))).current_dir("/");
-        git.envs([("GIT_CONFIG_NOSYSTEM", "1"), ("GIT_TERMINAL_PROMPT", "0")]);
+        // An overloaded server must not prevent a collection.
         ensure!(
-            bounded::text(git.args(["ls-remote", "--", &format!("{address}.git")]), "").is_err(),
-            "anyone can read {address}: push your clone to a new private repository, and run the job there"
+            !Anonymous::default().can_read(&origin).unwrap_or(false),
+            "anyone can read {}: push your clone to a new private repository, and run the job there",
+            identity(&origin)
         );
         Ok(())
     }

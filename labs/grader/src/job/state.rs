@@ -31,7 +31,7 @@ pub struct State {
     pub incomplete: BTreeSet<String>,
     /// The version of the course and the target whose tests were last built ahead of their deadline.
     pub rehearsed: String,
-    /// The titles of the last run's problems.
+    /// The titles of the last run's problems, without their causes.
     pub problems: Vec<String>,
     pub schedule: Times,
     /// The targets whose feedback remains to be returned, each with the repositories that have it.
@@ -75,9 +75,10 @@ impl State {
         FORMAT_1_FILES.iter().try_for_each(|name| files::remove(&folder.join(name)))
     }
 
-    /// Returns whether the last run in `folder` has finished all work, with the key that has this hash.
-    pub fn is_idle(folder: &Path, key: &str) -> bool {
-        course::read_text(folder.join(IDLE_FILE)).is_ok_and(|line| line.trim_end().ends_with(key))
+    /// Returns whether the last run in `folder` has left no work for the time `now`, with the key that has this hash.
+    pub fn is_idle(folder: &Path, key: &str, now: i64) -> bool {
+        let line = course::read_text(folder.join(IDLE_FILE)).unwrap_or_default();
+        matches!(Vec::from_iter(line.split_whitespace())[..], [_, until, hash] if hash == key && until.parse().is_ok_and(|until: i64| now < until))
     }
 
     /// Returns the targets that have a collection after the time `from` and up to `to`, in the order of the first.

@@ -1,6 +1,8 @@
 //! The job's summary, `class/README.md`.
 
 use super::state::State;
+use crate::class::actions::Action;
+use crate::output::entries::{HEADING, render_list};
 use crate::text::plain;
 
 /// The maximum number of lines that the summary shows of one problem.
@@ -24,13 +26,20 @@ pub struct Problem {
 }
 
 /// Renders the summary at the time `now`. `trimmed` names the repositories of which only the code is stored, and
-/// `entries` is the section "Needs action", which is empty before the first grades.
-pub fn render(state: &State, problems: &[Problem], now: i64, trimmed: &[String], entries: &str) -> String {
+/// `entries` is the section "Needs action", which is empty before the first grades. `repositories` adds to it.
+pub fn render(
+    state: &State,
+    problems: &[Problem],
+    now: i64,
+    trimmed: &[String],
+    (repositories, entries): (&[Action], &str),
+) -> String {
     let mut paragraphs = vec!["# Grades".to_owned()];
     if !problems.is_empty() {
         paragraphs.push("## The job has failed".into());
         paragraphs.push(
-            "Each run tries again, and fails until this is corrected. `class/job/log.txt` has the output."
+            "The next run tries again. If nothing has changed, the job then tries daily, at each deadline and after each \
+             of your pushes. `class/job/log.txt` has the output."
                 .into(),
         );
     }
@@ -59,8 +68,10 @@ pub fn render(state: &State, problems: &[Problem], now: i64, trimmed: &[String],
             trimmed.join(", ")
         ));
     }
-    if !entries.is_empty() {
-        paragraphs.extend([FILES, entries].map(|text| text.trim_end().to_owned()));
-    }
+    let list =
+        (!repositories.is_empty()).then(|| render_list("Repositories", repositories.iter().collect(), &[]));
+    paragraphs.extend((!entries.is_empty()).then(|| FILES.trim_end().to_owned()));
+    let entries = list.unwrap_or_default() + entries.trim_start_matches(HEADING);
+    paragraphs.extend((!entries.is_empty()).then(|| format!("{HEADING}{}", entries.trim_end())));
     paragraphs.join("\n\n") + "\n"
 }

@@ -11,10 +11,6 @@ use crate::files;
 use crate::files::put;
 use crate::similarity::winnowing::{self, Prints, SimilarPair};
 
-/// Maximum number of pairs that are stored. The report shows fewer, after it has left out those within a
-/// team.
-const PAIRS_MAX: usize = 2_000;
-
 /// The fingerprints for one assignment, by the names of the submissions.
 #[derive(Default, Serialize, Deserialize)]
 pub struct Fingerprints {
@@ -62,7 +58,7 @@ impl Fingerprints {
         let names: BTreeSet<&String> = submissions.iter().map(|(name, _)| name).collect();
         // A submission that an earlier release graded has no stored fingerprints.
         pairs.retain(|pair| !pair.names.iter().all(|name| names.contains(name)));
-        pairs.extend(winnowing::pairs_with_first(&submissions, self.own.len(), given_code, PAIRS_MAX));
+        pairs.extend(winnowing::pairs_with_first(&submissions, self.own.len(), given_code));
         pairs.sort_by_key(|pair| std::cmp::Reverse(pair.percent));
     }
 }

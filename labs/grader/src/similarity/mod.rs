@@ -1,5 +1,6 @@
-//! The similarity check: compares each submission with the reference solution, and with the other submissions.
+//! The similarity check: compares each submission with the course's solutions, and with the other submissions.
 
+mod cores;
 mod fingerprints;
 mod reference;
 #[cfg(test)]
@@ -15,6 +16,7 @@ use course::tree::{self, Content, Files, MARK};
 use labs::submission::Rules;
 use labs::submission::scan::check_text;
 
+use self::cores::Core;
 pub(crate) use self::fingerprints::Fingerprints;
 use self::reference::Reference;
 use self::winnowing::{Prints, SimilarPair, Source};
@@ -55,10 +57,14 @@ pub(crate) struct Check {
     handed_out: Files,
     /// The solution of each graded part, by its id. Empty if this copy of the course has no solutions.
     references: Vec<(String, Reference)>,
+    /// The other solutions of those parts.
+    cores: Vec<Core>,
+    /// The token sequences of the course's code, which do not make a submission similar to one of those.
+    given_sequences: Prints,
     /// The fingerprints of the course's code, which does not make two submissions similar. It includes the reference
     /// solution, because trees that start at a later part have some of it.
     given_code: Prints,
-    /// The matches with the reference solution, for each submission of this run.
+    /// The matches with the solutions, for each submission of this run.
     matches: BTreeMap<String, Vec<SimilarPair>>,
 }
 
@@ -71,17 +77,29 @@ impl Check {
         fingerprints: Fingerprints,
     ) -> Result<Check> {
         let (root, parts) = (build_dir.root(), course.target(target)?.1);
-        let reference = |id: &String| Some((id.clone(), Reference::new(build_dir.solutions().get(id)?)));
-        let references = parts.iter().filter_map(|part| reference(&part.id)).collect();
+        let solutions =
+            Vec::from_iter(parts.iter().filter_map(|part| build_dir.solutions().get_key_value(&part.id)));
+        let references = solutions.iter().map(|(id, files)| ((*id).clone(), Reference::new(files))).collect();
         let mut solved =
             if prepare::has_solutions(root) { tree::of_course(root, &[])? } else { Files::new() };
         solved.retain(|file, _| build_dir.preparer.rules.is_students(file));
-        let (mut given_code, handed_out) = (Prints::new(), build_dir.handed_out());
+        let (mut given_code, mut given_sequences, handed_out) =
+            (Prints::new(), Prints::new(), build_dir.handed_out());
         for files in [&solved, &handed_out] {
             // Earlier releases stored the fingerprints of whole files.
             given_code.extend(winnowing::function_prints(files).into_iter().chain(winnowing::prints(files)));
+            given_sequences.extend(reference::sequences(files));
         }
-        Ok(Check { fingerprints, handed_out, references, given_code, matches: BTreeMap::new() })
+        let cores = Core::read_all(root, &solutions, &given_sequences)?;
+        Ok(Check {
+            fingerprints,
+            handed_out,
+            references,
+            cores,
+            given_sequences,
+            given_code,
+            matches: BTreeMap::new(),
+        })
     }
 
     /// Returns whether submissions are compared with the reference solution.
@@ -118,7 +136,7 @@ impl Check {
 
     /// Adds the submission `name`, in place of an earlier one with that name.
     pub fn add(&mut self, name: &str, code: &Code) {
-        let (prints, sequences) =
+        let (prints, mut sequences) =
             self.hash_changed_files(code, |files| (self.own_prints(files), reference::sequences(files)));
         self.fingerprints.own.insert(name.to_owned(), prints);
         if !self.has_references() {
@@ -130,7 +148,13 @@ impl Check {
                 if code.solved_parts.contains(part) { winnowing::SOLVED_TREE } else { winnowing::REFERENCE };
             Some(SimilarPair { names: [name.to_owned(), format!("{source}{part}")], percent, places })
         });
-        self.matches.insert(name.to_owned(), matches.collect());
+        let mut matches = Vec::from_iter(matches);
+        sequences.retain(|hash, _| !self.given_sequences.contains_key(hash));
+        matches.extend(self.cores.iter().filter_map(|core| {
+            let ((percent, places), source) = (core.find_in(&sequences)?, winnowing::OTHER_SOLUTION);
+            Some(SimilarPair { names: [name.to_owned(), format!("{source}{}", core.name)], percent, places })
+        }));
+        self.matches.insert(name.to_owned(), matches);
     }
 
     /// Updates `pairs`, the stored results of earlier runs.

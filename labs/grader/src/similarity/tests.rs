@@ -41,8 +41,12 @@ fn copy_into(tree: &Code, disguise: fn(&str) -> String) -> Code {
 fn check(target: &str, class: &[(String, &Code)], stored: &mut Vec<SimilarPair>) -> Vec<SimilarPair> {
     let mut check = Check::new(&BUILD_DIR, &COURSE, target, Fingerprints::default()).unwrap();
     class.iter().for_each(|(name, code)| check.add(name, code));
+    update(&check, stored);
+    stored.clone()
+}
+
+fn update(check: &Check, stored: &mut Vec<SimilarPair>) {
     check.update(stored);
-    winnowing::shown(stored.iter())
 }
 
 fn copied_parts<'a>(pairs: &'a [SimilarPair], name: &str) -> BTreeSet<&'a str> {
@@ -101,7 +105,7 @@ fn the_code_of_the_course_leaves_no_fingerprints_to_store() {
 fn each_copy_is_listed_however_many_students_copy() {
     let mut copy = copy_into(&Code::default(), str::to_owned);
     copy.files.retain(|file, _| file.starts_with("raft/src/raw_node.rs"));
-    let (empty_code, size, mut stored) = (Code::default(), winnowing::PAIRS_MAX + 2, Vec::new());
+    let (empty_code, size, mut stored) = (Code::default(), 42, Vec::new());
     // The last run replaces copies that an earlier run has stored.
     for copies in [1, size, size / 3] {
         let class =
@@ -127,30 +131,90 @@ fn handed_out_solution_counts_as_a_copy_only_if_it_was_obfuscated() {
     assert_eq!(pairs.len(), 3, "{pairs:#?}");
 }
 
+/// Returns a submission with one generated function of `lines` lines for each of `seeds`.
+fn generated(functions: &[(u64, u64)]) -> Code {
+    let function =
+        |(seed, lines): &(u64, u64)| format!("fn f() {{\n{}}}\n", winnowing::tests::program(*seed, *lines));
+    let text = String::from_iter(functions.iter().map(function));
+    Code { files: [("raft/src/log.rs".into(), Content::new(text))].into(), ..Code::default() }
+}
+
 #[test]
-fn independent_solutions_are_not_flagged_unless_two_students_submit_the_same() {
-    let names = staff::levels::cores(&root()).unwrap();
-    let mut own_parts = BTreeMap::new();
-    let cores = Vec::from_iter(names.iter().map(|name| {
-        read(|tree| {
-            staff::levels::write_core_tree(&root(), name, tree).unwrap();
-            own_parts.insert(name, Mark::parse(&std::fs::read(tree.join(MARK)).unwrap()).unwrap().open);
-        })
-    }));
-    let mut class = Vec::from_iter(names.iter().cloned().zip(&cores));
-    class.push(("twin".to_owned(), &cores[0]));
-    for target in ["course", "5"] {
+fn rings_stay_listed_whatever_they_push_later_and_independent_students_are_not_paired() {
+    for (size, rings) in [(10, &[0..2, 2..6][..]), (60, &[0..20, 20..22])] {
+        let ring_of = |student: u64| rings.iter().find(|ring| ring.contains(&student));
+        let (mut check, mut pairs) =
+            (Check::new(&BUILD_DIR, &COURSE, "2aa", Fingerprints::default()).unwrap(), Vec::new());
+        for day in 0..4 {
+            for student in (0..size).filter(|student| day == 0 || ring_of(*student).is_some()) {
+                // The copiers add to their code on two days, and then replace it. All have a short function in common.
+                let source = ring_of(student).filter(|_| day < 3).map_or(100 + student, |ring| ring.start);
+                let code = generated(&[
+                    (999, if size > 10 { 9 } else { 2 }),
+                    (source, 18),
+                    (1000 + student, 2 * day),
+                ]);
+                check.add(&format!("{student}@{day:010}"), &code);
+            }
+            update(&check, &mut pairs);
+            let student = |name: &String| name.split('@').next().unwrap().parse::<u64>().unwrap();
+            let listed = pairs.iter().map(|pair| BTreeSet::from(pair.names.each_ref().map(student)));
+            let expected = rings.iter().flat_map(|ring| {
+                ring.clone()
+                    .flat_map(move |one| (ring.start..one).map(move |other| BTreeSet::from([one, other])))
+            });
+            assert_eq!(BTreeSet::from_iter(listed), expected.collect(), "{size} students on day {day}");
+        }
+    }
+}
+
+/// Returns the name, the code and the own parts of each solution in `labs/cores`.
+fn cores() -> Vec<(String, Code, Vec<String>)> {
+    let read_core = |name: String| {
+        let mut own_parts = Vec::new();
+        let code = read(|tree| {
+            staff::levels::write_core_tree(&root(), &name, tree).unwrap();
+            own_parts = Mark::parse(&std::fs::read(tree.join(MARK)).unwrap()).unwrap().open;
+        });
+        let manifest = course::read_text(root().join(format!("labs/cores/{name}/core.toml"))).unwrap();
+        own_parts.retain(|part| manifest.contains(&format!("\"{part}\"")));
+        (name, code, own_parts)
+    };
+    staff::levels::cores(&root()).unwrap().into_iter().map(read_core).collect()
+}
+
+#[test]
+fn each_of_our_other_solutions_matches_only_itself() {
+    let cores = cores();
+    for target in ["course", "5", "2aa"] {
+        let parts = COURSE.target(target).unwrap().1;
+        let solvers = cores.iter().filter(|(.., own)| parts.iter().any(|part| own.contains(&part.id)));
+        let class = Vec::from_iter(solvers.clone().map(|(name, code, _)| (name.clone(), code)));
         let mut pairs = check(target, &class, &mut Vec::new());
         // The parts that a solution does not solve hold our code.
-        pairs.retain(|pair| {
-            let own_parts = own_parts.get(&pair.names[0]).unwrap_or(&own_parts[&names[0]]);
-            pair.source() == Source::Submission
-                || own_parts.iter().any(|part| pair.names[1].ends_with(&format!(" {part}")))
+        pairs.retain(|SimilarPair { names: [name, source], .. }| {
+            let own_parts = &solvers.clone().find(|core| core.0 == *name).unwrap().2;
+            let part = [winnowing::REFERENCE, winnowing::SOLVED_TREE]
+                .iter()
+                .find_map(|start| source.strip_prefix(start));
+            part.is_none_or(|part| own_parts.iter().any(|own| own == part))
         });
-        assert_eq!(
-            Vec::from_iter(pairs.iter().map(|pair| &pair.names)),
-            [&[&*names[0], "twin"]],
-            "{pairs:#?}"
-        );
+        let expected =
+            class.iter().map(|(name, _)| [name.clone(), format!("our solution in labs/cores/{name}")]);
+        let listed = BTreeSet::from_iter(pairs.iter().map(|pair| pair.names.clone()));
+        assert_eq!(listed, expected.collect(), "{target}: {pairs:#?}");
     }
+    // A student has written all earlier parts, and copies the last.
+    let core = |name: &str| &cores.iter().find(|core| core.0 == name).unwrap().1;
+    let mut copy = core("paper-only").clone();
+    let is_copied =
+        |file: &Path| ["prewrite.rs", "commit.rs", "get.rs"].iter().any(|name| file.ends_with(name));
+    copy.files.extend(
+        core("regions-and-transactions").files.clone().into_iter().filter(|(file, _)| is_copied(file)),
+    );
+    let pairs = check("4b", &[("copy".to_owned(), &copy)], &mut Vec::new());
+    assert_eq!(
+        Vec::from_iter(pairs.iter().map(|pair| &pair.names[1])),
+        ["our solution in labs/cores/regions-and-transactions"]
+    );
 }

@@ -5,7 +5,8 @@
 //! any position, share a fingerprint. Identifiers, numbers and strings are normalized, so renaming changes
 //! nothing, and comments are ignored.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::path::PathBuf;
 use std::str::FromStr as _;
 
@@ -24,14 +25,15 @@ const FINGERPRINTS_MIN: usize = 24;
 /// Minimum percentage of fingerprints (sampled hashes of token sequences) that two submissions must share to
 /// be reported as similar.
 const PERCENT_MIN: usize = 35;
-/// Maximum number of pairs of similar submissions that are reported. Matches with the reference solution have no limit.
-pub(crate) const PAIRS_MAX: usize = 40;
-/// The minimum number of submissions at which the plagiarism check ignores code that many students share. In
-/// a smaller class, it ignores only the code that the course provides.
+/// The number of pairs after which only those are kept that name a new student.
+const PAIRS_MAX: usize = 2_000;
+/// The minimum number of students at which code can be common.
 const LARGE_CLASS_MIN: usize = 12;
-/// The similarity check ignores code as commonplace if more than one in this many submissions contain it,
-/// provided that there are at least [`LARGE_CLASS_MIN`] submissions.
+/// Code is common if more than one in this many students have it.
 const COMMON_CODE_DIVISOR: usize = 4;
+/// The percentage, or else the number of fingerprints, that two submissions must share for common code to count.
+const COMMON_PERCENT_MIN: usize = 50;
+const COMMON_FINGERPRINTS_MIN: usize = 100;
 /// Maximum number of consecutive non-matching lines that a passage shared by two submissions may contain.
 const GAP_LINES_MAX: usize = 12;
 
@@ -45,6 +47,8 @@ const KEYWORDS: [&str; 18] = [
 pub(crate) const REFERENCE: &str = "the reference solution of ";
 /// The same for a submission whose tree was handed out with that part solved.
 pub(crate) const SOLVED_TREE: &str = "a tree with the solution of ";
+/// The second name of a pair that is a copy of another of the course's solutions, up to its folder.
+pub(crate) const OTHER_SOLUTION: &str = "our solution in ";
 
 /// A file and a line number.
 pub type Place = (PathBuf, usize);
@@ -72,6 +76,8 @@ pub(crate) enum Source {
     Submission,
     /// The reference solution of a part.
     Reference,
+    /// One of the solutions in `labs/cores`.
+    OtherSolution,
     /// The reference solution of a part that the submission's tree had from the start.
     SolvedTree,
 }
@@ -81,6 +87,7 @@ impl SimilarPair {
     pub(crate) fn source(&self) -> Source {
         match &self.names[1] {
             name if name.starts_with(REFERENCE) => Source::Reference,
+            name if name.starts_with(OTHER_SOLUTION) => Source::OtherSolution,
             name if name.starts_with(SOLVED_TREE) => Source::SolvedTree,
             _ => Source::Submission,
         }
@@ -92,12 +99,11 @@ pub(crate) fn matched_with(pairs: &[SimilarPair], source: Source) -> BTreeSet<&s
     pairs.iter().filter(|pair| pair.source() == source).map(|pair| &*pair.names[0]).collect()
 }
 
-/// Returns those of `pairs` that the class page shows: all matches with the reference solution, and then the first
-/// [`PAIRS_MAX`] others.
-pub(crate) fn shown<'a>(pairs: impl Iterator<Item = &'a SimilarPair>) -> Vec<SimilarPair> {
-    let (others, reference_matches): (Vec<_>, Vec<_>) =
-        pairs.partition(|pair| pair.source() == Source::Submission);
-    reference_matches.into_iter().chain(others.into_iter().take(PAIRS_MAX)).cloned().collect()
+/// Returns the name of the repository if the submission `name` is a commit, such as `jdoe@1a2b3c4d5e`, and else `name`.
+pub(crate) fn repository_of(name: &str) -> &str {
+    let is_commit =
+        |(_, id): &(&str, &str)| id.len() == 10 && id.chars().all(|digit| digit.is_ascii_hexdigit());
+    name.rsplit_once('@').filter(is_commit).map_or(name, |(repository, _)| repository)
 }
 
 /// Returns the fingerprints of `files`: sampled hashes of their token sequences, for the similarity check.
@@ -148,52 +154,89 @@ fn function_bodies(tokens: TokenStream) -> impl Iterator<Item = TokenStream> {
 /// Returns the pairs of similar submissions, most similar first. The code that all students received,
 /// `given_code`, is ignored.
 pub fn pairs(submissions: &[(String, Prints)], given_code: &Prints) -> Vec<SimilarPair> {
-    pairs_with_first(submissions, submissions.len(), given_code, PAIRS_MAX)
+    pairs_with_first(submissions, submissions.len(), given_code)
 }
 
-/// Returns at most `max_pairs` of the pairs that [`pairs`] finds. Each includes one of the `first`
-/// submissions.
+/// Returns those of the [`pairs`] that include one of the `first` submissions. All commits of a repository count as one
+/// student, and two students have only their most similar pair.
 pub(crate) fn pairs_with_first(
     submissions: &[(String, Prints)],
     first: usize,
     given_code: &Prints,
-    max_pairs: usize,
 ) -> Vec<SimilarPair> {
-    let mut holders: BTreeMap<u64, Vec<usize>> = BTreeMap::new();
-    for (n, (_, fingerprints)) in submissions.iter().enumerate() {
-        fingerprints
-            .keys()
-            .filter(|fingerprint| !given_code.contains_key(fingerprint))
-            .for_each(|fingerprint| holders.entry(*fingerprint).or_default().push(n));
+    let students = Vec::from_iter(submissions.iter().map(|(name, _)| repository_of(name)));
+    let mut holders = HashMap::<u64, Vec<usize>>::new();
+    for (n, (_, prints)) in submissions.iter().enumerate() {
+        let own = prints.keys().filter(|print| !given_code.contains_key(print));
+        own.for_each(|print| holders.entry(*print).or_default().push(n));
     }
-    if submissions.len() >= LARGE_CLASS_MIN {
-        holders.retain(|_, holder_indices| holder_indices.len() * COMMON_CODE_DIVISOR <= submissions.len());
-    }
-    let (mut fingerprint_counts, mut common) = (vec![0; submissions.len()], BTreeMap::new());
-    for holder_indices in holders.values() {
-        for (position, left) in holder_indices.iter().enumerate() {
-            fingerprint_counts[*left] += 1;
-            let others = holder_indices[position + 1..].iter().filter(|_| *left < first);
-            others.for_each(|right| *common.entry((*left, *right)).or_insert(0) += 1);
+    let class = HashSet::<_>::from_iter(&students).len();
+    let is_common = |holders: &[usize]| {
+        let count = HashSet::<_>::from_iter(holders.iter().map(|n| students[*n])).len();
+        class >= LARGE_CLASS_MIN && count * COMMON_CODE_DIVISOR > class
+    };
+    let holders = HashMap::<_, _>::from_iter(
+        holders.into_iter().map(|(print, list)| (print, (is_common(&list), list))),
+    );
+    let prints_of = |n: usize| submissions[n].1.keys().filter_map(|print| holders.get(print));
+    let sizes = Vec::from_iter(
+        (0..submissions.len())
+            .map(|n| prints_of(n).fold(Count::default(), |sum, (is_common, _)| sum.add(*is_common))),
+    );
+    let mut found = Vec::new();
+    for left in 0..first {
+        let mut shared = vec![Count::default(); submissions.len()];
+        for (is_common, list) in prints_of(left) {
+            list.iter().for_each(|right| shared[*right] = shared[*right].add(*is_common));
+        }
+        for right in (left + 1..submissions.len()).filter(|right| students[*right] != students[left]) {
+            found.extend(
+                shared[right]
+                    .percent(sizes[left], sizes[right])
+                    .map(|percent| (Reverse(percent), left, right)),
+            );
         }
     }
-    let percent = |((left, right), common): ((usize, usize), usize)| {
-        let smaller_count = fingerprint_counts[left].min(fingerprint_counts[right]);
-        let percent = common * 100 / smaller_count.max(1);
-        (smaller_count >= FINGERPRINTS_MIN && percent >= PERCENT_MIN).then_some((percent, left, right))
-    };
-    let mut pairs: Vec<(usize, usize, usize)> = common.into_iter().filter_map(percent).collect();
-    pairs.sort_by_key(|(percent, left, right)| (std::cmp::Reverse(*percent), *left, *right));
-    pairs.truncate(max_pairs);
-    let describe = |(percent, left, right): (usize, usize, usize)| {
-        let [(name, fingerprints), (other_name, other_fingerprints)] =
-            [&submissions[left], &submissions[right]];
-        let places = longest_shared_passage(fingerprints, other_fingerprints, &|fingerprint| {
-            holders.contains_key(fingerprint)
-        });
+    found.sort_unstable();
+    let (mut listed, mut named) = (HashSet::new(), HashSet::new());
+    found.retain(|(_, left, right)| {
+        let pair = [students[*left], students[*right]];
+        let has_new_student = named.insert(pair[0]) | named.insert(pair[1]);
+        (listed.len() < PAIRS_MAX || has_new_student) && listed.insert(BTreeSet::from(pair))
+    });
+    let describe = |(Reverse(percent), left, right): (Reverse<usize>, usize, usize)| {
+        let [(name, prints), (other_name, other_prints)] = [&submissions[left], &submissions[right]];
+        let places = longest_shared_passage(prints, other_prints, &|print| holders.contains_key(print));
         SimilarPair { names: [name.clone(), other_name.clone()], percent, places }
     };
-    pairs.into_iter().map(describe).collect()
+    found.into_iter().map(describe).collect()
+}
+
+/// A number of fingerprints.
+#[derive(Clone, Copy, Default)]
+struct Count {
+    all: usize,
+    /// Without those of common code.
+    rare: usize,
+}
+
+impl Count {
+    fn add(self, is_common: bool) -> Count {
+        Count { all: self.all + 1, rare: self.rare + usize::from(!is_common) }
+    }
+
+    /// Returns the similarity of two submissions that share these fingerprints, if it is high enough. Common code must
+    /// not dilute a copy, and it counts only if it is long, as that of a large ring is.
+    fn percent(self, one: Count, other: Count) -> Option<usize> {
+        let percent = |shared: usize, size: usize| (size >= FINGERPRINTS_MIN).then(|| shared * 100 / size);
+        let with_common = percent(self.all, one.all.min(other.all)).filter(|percent| {
+            self.all
+                >= if *percent >= COMMON_PERCENT_MIN { FINGERPRINTS_MIN } else { COMMON_FINGERPRINTS_MIN }
+        });
+        percent(self.rare, one.rare.min(other.rare))
+            .max(with_common)
+            .filter(|percent| *percent >= PERCENT_MIN)
+    }
 }
 
 /// Finds the longest passage of code that two submissions share, and returns its location in each as
@@ -304,14 +347,14 @@ pub(crate) fn hash(values: impl IntoIterator<Item = u64>) -> u64 {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use course::tree::Content;
 
     use super::*;
 
     /// Generates fake source code as input for tests of the plagiarism check. Different seeds give different
     /// sequences of operators, so the programs still differ when the check ignores variable names.
-    fn program(seed: u64) -> String {
+    pub fn program(seed: u64, lines: u64) -> String {
         let operators = b"+-*/&|^<>=!,;.:?";
         let line = |n: u64| {
             let words: Vec<String> = (0..12)
@@ -324,7 +367,7 @@ mod tests {
                 .collect();
             format!("{{ {} }}\n", words.join(" "))
         };
-        (0..100).map(line).collect()
+        (0..lines).map(line).collect()
     }
 
     fn fingerprints_of(text: &str) -> Prints {
@@ -333,8 +376,8 @@ mod tests {
 
     #[test]
     fn renamed_copy_is_detected_and_independent_code_is_not() {
-        let copied = format!("// My own.\nfn mine() {{}}\n{}", program(1).replace('x', "my_"));
-        let sources = [("alice", program(1)), ("bob", program(2)), ("carol", copied)];
+        let copied = format!("// My own.\nfn mine() {{}}\n{}", program(1, 100).replace('x', "my_"));
+        let sources = [("alice", program(1, 100)), ("bob", program(2, 100)), ("carol", copied)];
         let submissions: Vec<_> =
             sources.iter().map(|(name, text)| (name.to_string(), fingerprints_of(text))).collect();
         let similar_pairs = pairs(&submissions, &Prints::new());
@@ -342,7 +385,11 @@ mod tests {
         assert_eq!(similar_pairs[0].names, ["alice", "carol"]);
         assert!(similar_pairs[0].percent > 60, "{similar_pairs:?}");
         assert!(similar_pairs[0].places[0].starts_with("raft/src/log.rs:"), "{similar_pairs:?}");
-        assert_eq!(pairs(&submissions, &fingerprints_of(&program(1))), [], "what was handed out is nobody's");
+        assert_eq!(
+            pairs(&submissions, &fingerprints_of(&program(1, 100))),
+            [],
+            "what was handed out is nobody's"
+        );
     }
 
     #[test]

@@ -104,7 +104,7 @@ fn git_assignment_produces_the_expected_gradebook() {
     shell.run(
         ".",
         &format!("staff grade-all {variables}"),
-        "needs action from the instructor (missing: 1, to review: 2)",
+        "needs action from the instructor (missing: 1, to review: 2, possible copy: ",
     );
     assert_eq!(cells(&shell), "100,80,100,100,,0");
     let page = shell.read("grades/index.html");
@@ -125,7 +125,7 @@ fn git_assignment_produces_the_expected_gradebook() {
     assert_eq!(cells(&shell), ",,,,,");
     let output = shell.run(".", &format!("staff grade-all {variables}"), "110/110");
     assert_eq!(
-        (cells(&shell).as_str(), output.contains("(missing: 1, changed: 4, to review: 1)")),
+        (cells(&shell).as_str(), output.contains("(missing: 1, changed: 4, to review: 1, possible copy: ")),
         ("110,88,110,110,88,0", true),
         "{output}"
     );
@@ -204,7 +204,12 @@ fn finished_work_keeps_its_points_anywhere_in_the_git_history() {
     );
     // The four equal solutions are graded once.
     let output = shell.run(".", &commands, "graded 4 submissions");
-    assert_eq!((cells(&shell).as_str(), output.contains("needs action")), ("90,90,90,90", false), "{output}");
+    // Their only entries are those of a copy of our solution.
+    assert_eq!(
+        (cells(&shell).as_str(), output.contains("instructor (possible copy: ")),
+        ("90,90,90,90", true),
+        "{output}"
+    );
     // The last commit of `ahead` passes only the tests in which no peer becomes leader.
     assert!(output.contains(": 27/90"), "{output}");
     assert!(shell.read("grades/feedback/project2aa/branch.html").contains("of the branch elections"));

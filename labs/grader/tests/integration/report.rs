@@ -62,7 +62,13 @@ fn render(entries: Vec<Entry>, similar: Vec<SimilarPair>) -> String {
         skipped: Vec::new(),
         similar,
     };
-    let scores = Scores { parts: Vec::new(), rows: Vec::new(), targets: vec![sheet], book: String::new() };
+    let scores = Scores {
+        parts: Vec::new(),
+        rows: Vec::new(),
+        targets: vec![sheet],
+        book: String::new(),
+        not_fetched: Default::default(),
+    };
     class_page::render(&scores, &scores.targets[0], &[], &|_, _| String::new())
 }
 
@@ -98,7 +104,6 @@ fn class_page_lists_every_student_and_escapes_their_markup() {
     {
         assert!(page.contains(expected), "{expected} is missing");
     }
-    assert!(page.find("1 possible copy") < page.find("<h2>Students") && page.contains("1 possible copy"));
     assert!(page.contains("<dl id=\"cause-0\""), "a link opens a `details` only if its target is inside");
     // The cell of every failed test links to the cause of the failure.
     let targets =

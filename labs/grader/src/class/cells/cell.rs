@@ -24,10 +24,16 @@ pub struct Cell {
     pub decision: Option<Decision>,
     /// Whether the part does not count for the student. It then adds 0 to the total.
     pub is_excused: bool,
+    /// Whether the instructor keeps the cell empty.
+    pub is_withheld: bool,
+    /// Whether the computed result needs only a later collection.
+    pub is_waiting: bool,
     /// The index of each assignment that includes the part, with the choice among its submissions.
     pub choices: Vec<(usize, Choice)>,
     /// The collected commits whose results the cell needs, each with the index of its assignment.
     pub needed_commits: Vec<(usize, String)>,
+    /// The addresses of the repositories that count and could not be fetched.
+    pub not_fetched: Vec<String>,
     /// The collected commit that gives the points, if one does.
     pub commit: Option<CountedCommit>,
     /// The caveats about that commit, each with the names of the submissions that it concerns.
@@ -59,9 +65,10 @@ impl Cell {
         Cell { raw_points: Some(points), penalty: Some(0.0), final_points: Some(points), ..Cell::default() }
     }
 
-    /// Returns a cell without points, with an `entry` under "Needs action" unless the assignment already has one.
+    /// Returns a cell without points, with an `entry` unless the assignment already has one.
     pub(super) fn unknown(entry: Option<(Problem, String)>) -> Cell {
         Cell {
+            is_waiting: matches!(entry, Some((Problem::Waiting, _))),
             remarks: Vec::from_iter(entry.map(|(problem, text)| (Some(problem), text))),
             ..Cell::default()
         }
@@ -71,6 +78,20 @@ impl Cell {
     pub(super) fn emptied(mut self, reason: &str) -> Cell {
         self.remarks.push((Some(Problem::Review), reason.to_owned()));
         Cell { penalty: None, final_points: None, ..self }
+    }
+
+    /// Does what [`Cell::emptied`] does, but the entry needs no action if the cell `is_waiting`.
+    pub(super) fn postponed(self, reason: &str, is_waiting: bool) -> Cell {
+        if !is_waiting {
+            return self.emptied(reason);
+        }
+        let remarks = vec![(Some(Problem::Waiting), reason.to_owned())];
+        Cell { penalty: None, final_points: None, remarks, note: None, is_waiting, ..self }
+    }
+
+    /// Returns whether the cell has an override, or will be filled without one.
+    pub fn needs_no_decision(&self) -> bool {
+        self.decision.is_some() || self.is_waiting
     }
 
     /// Deducts `percent` of the raw points for `days` late days, of which `free_days` are free.
@@ -86,18 +107,24 @@ impl Cell {
 
     /// *Override*: replaces the result and the entries.
     pub(super) fn apply_override(&mut self, row: &Override, weight: f64) {
-        let (points, verb) = match row.points {
-            Points::Absolute(points) => (points, "set"),
-            Points::PercentOfWeight(percent) => (round(percent * weight / 100.0), "set"),
-            Points::Excused => (0.0, "excused"),
-        };
-        let warning = format!("the override of {points} is more than the part's weight of {weight}");
-        self.remarks = Vec::from_iter((points > weight).then_some((Some(Problem::Review), warning)));
         self.caveats.clear();
         self.decision = Some(Decision {
             row: format!("{:?} {}", row.points, row.reason),
             computed_points: self.final_points,
         });
+        let (points, verb) = match row.points {
+            Points::Absolute(points) => (points, "set"),
+            Points::PercentOfWeight(percent) => (round(percent * weight / 100.0), "set"),
+            Points::Excused => (0.0, "excused"),
+            Points::Withheld => {
+                self.remarks =
+                    vec![(Some(Problem::Waiting), format!("withheld by the instructor: {}", row.reason))];
+                (self.final_points, self.note, self.is_withheld) = (None, None, true);
+                return;
+            }
+        };
+        let warning = format!("the override of {points} is more than the part's weight of {weight}");
+        self.remarks = Vec::from_iter((points > weight).then_some((Some(Problem::Review), warning)));
         (self.penalty, self.final_points) = (None, Some(points));
         self.is_excused = row.points == Points::Excused;
         self.adjustment = Some(format!("{verb} by the instructor: {}", row.reason));

@@ -73,11 +73,9 @@ impl StudentContext<'_> {
             candidates.notes.extend(selection.notes);
             candidates.caveats.extend(caveats);
             for n in &repositories {
-                candidates
-                    .collected
-                    .entry(target)
-                    .or_default()
-                    .extend(submissions.graphs[n].timeline.collected());
+                let timeline = submissions.graphs[n].timeline;
+                candidates.not_fetched.extend(timeline.error.is_some().then(|| timeline.address.clone()));
+                candidates.collected.entry(target).or_default().extend(timeline.collected());
             }
             selection.needed.iter().for_each(|commit| submissions.use_choice(commit, student));
             candidates.needed_commits.extend(selection.needed.into_iter().map(|commit| (target, commit)));
@@ -143,6 +141,11 @@ impl StudentContext<'_> {
         })
     }
 
+    /// Returns whether a later collection shows what a student who still has time for `column` has done.
+    pub(super) fn awaits_collection(&self, column: &Column, candidates: &Candidates<'_>) -> bool {
+        !candidates.collected.is_empty() && self.schedules(column).all(|schedule| schedule.is_clear())
+    }
+
     /// Returns why the student may still be working on `version`. An unsolved tree is like a
     /// missing submission, and a repository is not submitted before the deadline.
     fn why_unfinished(
@@ -174,7 +177,10 @@ impl StudentContext<'_> {
     fn download_times(&self, candidates: &Candidates<'_>, target: usize) -> (Vec<Time>, String) {
         let Target { name, download_times, .. } = self.targets[target];
         if let Some(collected) = candidates.collected.get(&target) {
-            return (collected.clone(), "collect and grade again after that".to_owned());
+            return (
+                collected.clone(),
+                "the first collection and grading after that fill the cell".to_owned(),
+            );
         }
         let advice = format!(
             "grade a download from after that, and add a row to {SUBMISSIONS} with the part {}, the download's name \

@@ -13,6 +13,8 @@ pub struct FreeDays<'a> {
     pub left: Days,
     /// The earlier parts that make the number uncertain.
     pub undecided_parts: Vec<&'a str>,
+    /// Whether all of those need only a later collection.
+    pub is_waiting: bool,
 }
 
 impl StudentContext<'_> {
@@ -24,7 +26,11 @@ impl StudentContext<'_> {
         let (mut cell, days) = match candidates.work(self.exceptions.policy) {
             Work::UndecidedAssignment => unknown(None),
             Work::NoSubmission => match self.why_still_open(column, &candidates, free_days.left) {
-                Some(reason) => (Cell::unknown(Some((Problem::Missing, reason))), Days::UNKNOWN),
+                Some(reason) => {
+                    let is_waiting = self.awaits_collection(column, &candidates);
+                    let problem = if is_waiting { Problem::Waiting } else { Problem::Missing };
+                    (Cell::unknown(Some((problem, reason))), Days::UNKNOWN)
+                }
                 None => (Cell::of(0.0), Days::exactly(0)),
             },
             Work::UnknownOrder { targets } => {
@@ -41,7 +47,10 @@ impl StudentContext<'_> {
             }
             Work::Graded(graded) => self.graded_cell(column, &candidates, graded, free_days),
         };
-        cell.remarks.extend(candidates.notes.into_iter().map(|note| (Some(Problem::Review), note)));
+        // A note can be acknowledged only when the cell is filled.
+        let problem = if cell.is_waiting { Problem::Waiting } else { Problem::Review };
+        cell.remarks.extend(candidates.notes.into_iter().map(|note| (Some(problem), note)));
+        cell.not_fetched = candidates.not_fetched;
         (cell.choices, cell.needed_commits, cell.caveats) =
             (candidates.choices, candidates.needed_commits, candidates.caveats);
         if let Some(row) = self.exceptions.overrides.get(&(self.student, &*column.part)) {
@@ -68,7 +77,10 @@ impl StudentContext<'_> {
         };
         let note = self.lost_points(latest, &column.part).or(facts.better_attempt.clone());
         match rule_for(&facts) {
-            Rule::TimeLeft(reason) => (Cell { remarks: Vec::new(), ..cell }.emptied(reason), Days::UNKNOWN),
+            Rule::TimeLeft(reason) => {
+                let is_waiting = self.awaits_collection(column, candidates);
+                (Cell { remarks: Vec::new(), ..cell }.postponed(reason, is_waiting), Days::UNKNOWN)
+            }
             Rule::UnknownTime(reason) => (cell.emptied(reason), Days::UNKNOWN),
             Rule::UnmatchedSubmission => {
                 (cell.emptied("late, but an unmatched submission may be this student's too"), Days::UNKNOWN)
@@ -78,12 +90,16 @@ impl StudentContext<'_> {
                 Days { min_days: 0, ..self.possible_days(column, &candidates.versions) },
             ),
             Rule::UndecidedFreeDays { late_days } => {
-                let reason = format!(
-                    "late, and the free late days depend on an earlier part ({}): grade that part and give its times, \
-                     or enter these points in {OVERRIDES}",
+                let mut reason = format!(
+                    "late, and the free late days depend on an earlier part ({})",
                     free_days.undecided_parts.join(", ")
                 );
-                (Cell { note, ..cell.emptied(&reason) }, Days::exactly(late_days))
+                if !free_days.is_waiting {
+                    reason += &format!(
+                        ": grade that part and give its times, or enter these points in {OVERRIDES}"
+                    );
+                }
+                (Cell { note, ..cell }.postponed(&reason, free_days.is_waiting), Days::exactly(late_days))
             }
             Rule::Late { late_days, percent } => {
                 cell.penalise(late_days, late_days.min(free_days.left.min_days), percent);

@@ -16,20 +16,23 @@ impl StudentContext<'_> {
         let mut free_days = FreeDays {
             left: Days::exactly(self.exceptions.policy.free_late_days),
             undecided_parts: Vec::new(),
+            is_waiting: true,
         };
         for due_together in self.by_deadline(columns) {
-            let (mut used, mut undecided_parts) = (Days::exactly(0), Vec::new());
+            let (mut used, mut undecided_parts, mut is_waiting) = (Days::exactly(0), Vec::new(), true);
             for index in due_together {
                 let column = &columns[index.0];
                 let (cell, days) = self.cell(column, &free_days, late_days_max(index));
                 if self.uses_free_days(column, &cell) {
                     used = used.together_with(days);
                     undecided_parts.extend((!days.is_exact()).then_some(&*column.part));
+                    is_waiting &= days.is_exact() || cell.is_waiting;
                 }
                 cells[index.0] = cell;
             }
             free_days.left = free_days.left.minus(used);
             free_days.undecided_parts.extend(undecided_parts);
+            free_days.is_waiting &= is_waiting;
         }
         cells
     }

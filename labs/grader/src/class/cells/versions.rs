@@ -39,6 +39,8 @@ pub struct Candidates<'a> {
     pub needed_commits: Vec<(usize, String)>,
     /// The entries for "Needs action" about the repositories.
     pub notes: Vec<String>,
+    /// The addresses of the repositories that count and could not be fetched.
+    pub not_fetched: Vec<String>,
     pub caveats: Vec<(Caveat, String)>,
     /// The last collection of each of the student's repositories, by the index of the assignment.
     pub collected: HashMap<usize, Vec<Time>>,

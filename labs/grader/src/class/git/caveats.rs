@@ -21,13 +21,10 @@ pub enum Caveat {
 }
 
 /// Returns the caveat about the date of the counted commit, with the commit's name. There is none if the date
-/// cannot change the cell, or if the instructor or the collections confirm it.
+/// cannot change the cell, or if the instructor, the server or the collections confirm it.
 pub fn about_date(context: &Context<'_, '_>, counted: Counted<'_>) -> Option<(Caveat, String)> {
     let (node, attempt) = (counted.node, &context.submissions.attempts[counted.result.submission.0]);
-    if context.schedule.percent_per_day() == 0.0
-        || counted.result.earned == 0.0
-        || attempt.given_time.is_some()
-    {
+    if context.schedule.percent_per_day() == 0.0 || counted.result.earned == 0.0 || counted.has_given_time {
         return None;
     }
     let days_at_most = context.schedule.late_days_at(node.first_collection.plus_minutes(-PROMPT_MINUTES));

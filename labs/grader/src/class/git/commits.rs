@@ -15,6 +15,9 @@ use crate::class::choice::Choice;
 use crate::class::policy::{OVERRIDES, SUBMISSIONS};
 use crate::sources::download::graph::{CommitIndex, Node, PerCommit};
 
+/// The words in each entry about a repository whose last collection has failed.
+pub const NOT_FETCHED: &str = "cannot be fetched";
+
 /// The maximum number of different versions of the code that are graded for one [`Group`].
 const VERSIONS_MAX: usize = 10;
 
@@ -41,6 +44,8 @@ pub struct Counted<'a> {
     pub percent: f64,
     /// Whether the part's holes are as they were handed out.
     pub is_untouched: bool,
+    /// Whether the instructor or the server has given the commit's time.
+    pub has_given_time: bool,
 }
 
 impl Selection<'_> {
@@ -187,7 +192,9 @@ impl<'a> Search<'a, '_> {
             self.gain_in_doubt = Some(GainInDoubt { commit, doubt, percent });
         } else if gains || self.best_percent().is_none() {
             let (node, is_untouched) = (&graph.nodes[commit], self.repository.history.is_untouched(commit));
-            self.selection.counted = Some(Counted { node, result, late_days, percent, is_untouched });
+            let has_given_time = commits[commit].dates.given.is_some();
+            self.selection.counted =
+                Some(Counted { node, result, late_days, percent, is_untouched, has_given_time });
         }
         Ok(result)
     }
@@ -266,7 +273,7 @@ impl<'a> Search<'a, '_> {
             let advice = format!("collect it again, or enter the points in {OVERRIDES}");
             return Err(Choice::unknown(
                 Problem::Missing,
-                format!("{name} cannot be fetched ({error}): {advice}"),
+                format!("{name} {NOT_FETCHED} ({error}): {advice}"),
             ));
         }
         Ok(())
@@ -287,7 +294,7 @@ impl<'a> Search<'a, '_> {
 /// Returns the entries *Harmless failed fetch*, *Rewritten history* and *Impossible time*, which leave the cell
 /// filled.
 fn notes(Repository { name, graph, commits, rewritten_at, .. }: &Repository<'_>) -> Vec<String> {
-    let failed = |error| format!("{name} cannot be fetched ({error}), so its collected commits count");
+    let failed = |error| format!("{name} {NOT_FETCHED} ({error}), so its collected commits count");
     let rewritten = |time| {
         format!("the collection of {time} found the history of {name} rewritten; the old commits still count")
     };

@@ -12,7 +12,7 @@ pub struct Moment {
 /// The evidence about when a commit was pushed.
 #[derive(Clone, Copy, Debug)]
 pub struct Dates {
-    /// The time that `submissions.csv` gives.
+    /// The time that `submissions.csv` gives, or else the server's record of pushes.
     pub given: Option<Moment>,
     /// The committer's date, unless that is after `first_collection`.
     pub committed: Option<Moment>,

@@ -55,7 +55,7 @@ pub struct CommitFacts<'a> {
     pub name: String,
     /// Whether `submissions.csv` names the student for this commit.
     pub is_chosen: bool,
-    /// Whether `submissions.csv` says `ignore` for this commit.
+    /// Whether `submissions.csv` says `ignore` for this commit, or the student removed it on the day of its push.
     pub is_ignored: bool,
     pub dates: Dates,
     pub origin: Origin,
@@ -116,16 +116,24 @@ impl<'a> Context<'a, '_> {
             let submission = self.submissions.index_of(&name).map(SubmissionIndex);
             let given_time =
                 submission.and_then(|submission| self.submissions.attempts[submission.0].given_time);
+            let moment = |time: Option<Time>| time.map(|time| self.moment(time)).transpose();
+            let (dated, pushed_by) = (self.moment(node.time)?, moment(node.pushed_by)?);
+            // Even a push that may not have been the first confirms a date of its own day.
+            let confirmed =
+                pushed_by.filter(|pushed_by| pushed_by.late_days == dated.late_days && !node.has_future_date);
+            // A collection at the end of its day would not have seen a commit that was removed before.
+            let is_withdrawn = moment(node.removed_at)?
+                .is_some_and(|removed| removed.late_days <= pushed_by.unwrap_or(dated).late_days);
             let dates = Dates {
-                given: given_time.map(|time| self.moment(time)).transpose()?,
-                committed: (!node.has_future_date).then(|| self.moment(node.time)).transpose()?,
+                given: moment(given_time.or(node.push_time))?.or(confirmed),
+                committed: (!node.has_future_date).then_some(dated),
                 first_collection: collection_at(node.first_collection),
                 previous_collection: node.previous_collection.map(collection_at),
-                newer_ancestor: node.newer_ancestor.map(|time| self.moment(time)).transpose()?,
+                newer_ancestor: moment(node.newer_ancestor)?,
             };
             commits.push(CommitFacts {
                 is_chosen: self.submissions.is_chosen_for(&name, self.student.0),
-                is_ignored: self.submissions.is_ignored(&name),
+                is_ignored: self.submissions.is_ignored(&name) || is_withdrawn,
                 name,
                 dates,
                 origin: Origin {

@@ -23,6 +23,6 @@ mod repositories;
 mod test_result;
 
 pub use caveats::Caveat;
-pub use commits::Counted;
+pub use commits::{Counted, NOT_FETCHED};
 pub use facts::Context;
 pub use repositories::{Outcome, choose};

@@ -1,8 +1,7 @@
-//! The section "Needs action" of the class page.
+//! The sections "Needs action" and "Waiting" of the class page.
 
 use std::collections::BTreeSet;
 
-use labs::report::text::count;
 use maud::{Html, html};
 
 use super::links::{href, row_id, student_id};
@@ -10,37 +9,41 @@ use crate::class::actions::Action;
 use crate::class::entry::Entry;
 use crate::class::scores::{Scores, Sheet};
 use crate::output::entries::render_codes;
-use crate::similarity::winnowing::Source;
 
-/// Renders the entries of `sheet`, grouped by kind. It also mentions copies, and those of the `shown` submissions whose
-/// results are not fit for a grade.
+/// Renders the entries of `sheet`, grouped by kind. It also mentions those of the `shown` submissions whose results are
+/// not fit for a grade.
 pub fn render(scores: &Scores, sheet: &Sheet, shown: &[Entry]) -> Html {
     let mut actions: Vec<&Action> = sheet.actions.iter().collect();
     actions.sort();
+    let (actions, waiting): (Vec<_>, Vec<_>) = actions.into_iter().partition(|action| action.needs_action());
     let reports = shown.iter().filter_map(Entry::grade).map(|(_, report)| report);
     let caveats =
         BTreeSet::from_iter(reports.map(|report| report.caveat()).filter(|caveat| !caveat.is_empty()));
-    let matches = sheet.similar.iter().filter(|pair| pair.source() != Source::SolvedTree).count();
-    let is_empty = actions.is_empty() && caveats.is_empty() && matches == 0;
+    let is_empty = actions.is_empty() && caveats.is_empty();
     html! {
         section.actions.without[!is_empty] {
             h2 { "Needs action" }
             @if is_empty { p.fine { "Nothing needs action." } }
             @for caveat in caveats { p { strong { (caveat) } } }
-            @if matches > 0 {
-                p { "The similarity check lists " a href="#similar" { (count(matches, "possible copy", "possible copies")) } "." }
-            }
             @for group in actions.chunk_by(|one, other| one.problem == other.problem) {
                 h3 { (group[0].problem.title()) " (" (group.len()) ")" }
-                @let (page, section) = group[0].problem.rules();
-                dl { @for action in group {
-                    dt { (render_subject(action, scores, shown)) }
-                    dd { (action.what) (render_codes([*action])) " " a.faint href={ (href(&format!("{}/{page}", scores.book))) "#" (section) } { "rules" } }
-                } }
-                @if group.iter().filter(|action| action.code.is_some()).count() > 1 {
-                    p.faint { "To acknowledge all of these:" (render_codes(group.iter().copied())) }
-                }
+                (render_group(group, scores, shown))
             }
+        }
+        @if !waiting.is_empty() { section.actions { h2 { "Waiting" } (render_group(&waiting, scores, shown)) } }
+    }
+}
+
+/// Renders entries of one kind.
+fn render_group(group: &[&Action], scores: &Scores, shown: &[Entry]) -> Html {
+    let (page, section) = group[0].problem.rules();
+    html! {
+        dl { @for action in group {
+            dt { (render_subject(action, scores, shown)) }
+            dd { (action.what) (render_codes([*action])) " " a.faint href={ (href(&format!("{}/{page}", scores.book))) "#" (section) } { "rules" } }
+        } }
+        @if group.iter().filter(|action| action.code.is_some()).count() > 1 {
+            p.faint { "To acknowledge all of these:" (render_codes(group.iter().copied())) }
         }
     }
 }

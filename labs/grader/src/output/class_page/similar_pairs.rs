@@ -13,9 +13,9 @@ pub fn render(similar_pairs: &[SimilarPair]) -> Html {
         section #similar {
             h2 { "Similar submissions" }
             p.faint {
-                "Each submission is compared with the reference solution and with the others, without its \
-                 names, numbers and comments. Between submissions, the course's code and code that many \
-                 students share are ignored. "
+                "Each submission is compared with all solutions of the course and with the others, without its \
+                 names, numbers and comments. Between submissions, the course's code and short passages that \
+                 many students share are ignored. "
                 "Independent solutions can look alike: use this list to decide what to review, not as proof \
                  of plagiarism."
             }

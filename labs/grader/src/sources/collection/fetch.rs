@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use labs::report::text::{count, say};
 
+use super::activity;
 use super::mirror::Mirror;
 use super::record::{self, Record};
 use super::remote::{Remote, identity};
@@ -20,9 +21,9 @@ use crate::sources::table::{simplified, words};
 use crate::text::plain;
 
 /// The number of repositories that are fetched at a time.
-const JOBS: usize = 8;
+pub const JOBS: usize = 8;
 /// The maximum length of git's error message in a record, in characters.
-const ERROR_CHARS_MAX: usize = 400;
+const ERROR_CHARS_MAX: usize = 1000;
 /// The interval at which a repository is named while it is being fetched.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
 
@@ -69,7 +70,7 @@ impl Addresses {
         ensure!(
             addresses.iter().any(|address| !address.is_empty()),
             "no student has an address: add a column `repository` to {}, or give a pattern whose fields the roster \
-             has, as in REPOSITORY='git@github.com:my-course/tinykv-{{login}}.git'",
+             has, as in REPOSITORY='git@github.com:my-course/tinykv-{{github}}.git'",
             roster.display()
         );
         Ok(Addresses { students, addresses })
@@ -270,7 +271,10 @@ fn fetch(
     let fetch = || {
         ensure!(!record.address.is_empty(), "the roster gives no address");
         let previous = record.collections.last().and_then(|sighting| sighting.head.as_deref());
-        let (sighting, undelivered) = mirror.fetch(remote, &record.address, previous, report)?;
+        let (mut sighting, undelivered) = mirror.fetch(remote, &record.address, previous, report)?;
+        if let Err(error) = activity::add_pushes(remote, record, mirror, &mut sighting) {
+            report(&format!("the times of its pushes are unknown: {error:#}"));
+        }
         Ok((mirror.count_new(&sighting, &record.collections)?, sighting, undelivered))
     };
     match fetch() {

@@ -1,4 +1,4 @@
-//! Runs git within limits, and finds the cause of a failure in its messages.
+//! Runs git and `gh` within limits, and finds the cause of a failure in its messages.
 
 use std::fs::File;
 use std::io::{Seek as _, Write as _};
@@ -52,7 +52,9 @@ pub fn run(git: &mut Command, input: &str, output: &File) -> Result<()> {
     let (mut stdin, errors) = (tempfile::tempfile()?, tempfile::NamedTempFile::new()?);
     stdin.write_all(input.as_bytes()).and_then(|()| stdin.rewind())?;
     git.stdin(stdin).stdout(output.try_clone()?).stderr(errors.as_file().try_clone()?);
-    let (mut child, started_at) = (git.spawn().context("cannot run git")?, Instant::now());
+    let program = git.get_program().display().to_string();
+    let (mut child, started_at) =
+        (git.spawn().with_context(|| format!("cannot run {program}"))?, Instant::now());
     let status = loop {
         if let Some(status) = child.try_wait()? {
             break status;
@@ -60,8 +62,8 @@ pub fn run(git: &mut Command, input: &str, output: &File) -> Result<()> {
         let is_too_slow = started_at.elapsed() > TIMEOUT;
         if is_too_slow || output.metadata()?.len() > OUTPUT_BYTES_MAX {
             child.kill().and_then(|()| child.wait())?;
-            ensure!(!is_too_slow, "git took more than {} s", TIMEOUT.as_secs());
-            bail!("git wrote more than {} MiB", OUTPUT_BYTES_MAX >> 20);
+            ensure!(!is_too_slow, "{program} took more than {} s", TIMEOUT.as_secs());
+            bail!("{program} wrote more than {} MiB", OUTPUT_BYTES_MAX >> 20);
         }
         std::thread::sleep(
             (started_at.elapsed() / 10).clamp(Duration::from_millis(1), Duration::from_millis(100)),
@@ -71,17 +73,20 @@ pub fn run(git: &mut Command, input: &str, output: &File) -> Result<()> {
     Ok(())
 }
 
-/// Returns the cause in git's `messages`. It is at their end, because a login banner and warnings come first.
+/// Returns the cause in git's `messages`. It is at their end, because a login banner and warnings come first. A refused
+/// push keeps all lines, because the server and its hooks may give the reason in any form.
 fn cause(messages: &str) -> String {
     let without_advice =
         messages.rsplit_once("fatal: Could not read from remote").map_or(messages, |(start, _)| start);
     let has_words = |line: &&str| line.trim_start_matches("remote:").contains(char::is_alphanumeric);
-    let lines = Vec::from_iter(without_advice.lines().map(str::trim).filter(has_words));
-    let Some((_, earlier)) = lines.split_last() else { return "git failed without a message".to_owned() };
-    let starts = ["fatal: ", "error: ", "remote: ", "Received disconnect "];
-    let related_lines =
-        earlier.iter().rev().take(2).take_while(|line| starts.iter().any(|start| line.starts_with(start)));
-    lines[earlier.len() - related_lines.count()..].join("; ")
+    let lines = without_advice.lines().map(str::trim).filter(has_words);
+    let lines = Vec::from_iter(lines.filter(|line| !line.starts_with("hint:") && !line.starts_with("To ")));
+    let Some((last, earlier)) = lines.split_last() else { return "git failed without a message".to_owned() };
+    let is_related = |line: &&&str| {
+        ["fatal: ", "error: ", "remote: ", "Received disconnect "].iter().any(|start| line.starts_with(start))
+            || last.starts_with("error: failed to push")
+    };
+    lines[earlier.len() - earlier.iter().rev().take_while(is_related).count()..].join("; ")
 }
 
 #[cfg(test)]
@@ -103,6 +108,10 @@ mod tests {
             (
                 "warning: redirecting\nerror: HTTP 429\nfatal: no flush".into(),
                 "error: HTTP 429; fatal: no flush",
+            ),
+            (
+                "Gitea: protected\nTo x\n ! [rejected] main (fetch first)\nerror: failed to push some refs\nhint: pull".into(),
+                "Gitea: protected; ! [rejected] main (fetch first); error: failed to push some refs",
             ),
         ] {
             assert_eq!(cause(&messages), expected);

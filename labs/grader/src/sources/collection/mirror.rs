@@ -148,6 +148,21 @@ impl Mirror {
         Ok((has_default, undelivered(&names, &fetch_some)))
     }
 
+    /// Fetches those of the commits `ids` that no collection has seen, and keeps them. Returns the ones that the server at
+    /// `address` still has, although no reference leads to them.
+    pub fn recover(&self, remote: &Remote, address: &str, ids: &[String]) -> Result<BTreeSet<String>> {
+        let collected = self.git(&["rev-list", "--glob=refs/collected"])?;
+        let unseen = BTreeSet::from_iter(ids.iter().map(String::as_str).filter(|id| !collected.contains(id)));
+        let fetch = |ids: &[&str]| {
+            let refspecs = Vec::from_iter(ids.iter().map(|id| format!("{id}:refs/collected/{id}")));
+            let options = ["fetch", "--quiet", "--no-tags", "--no-recurse-submodules", "--", address];
+            let arguments = Vec::from_iter(options.into_iter().chain(refspecs.iter().map(String::as_str)));
+            remote.git(&self.0, address, &arguments, false, &|_| ()).is_ok()
+        };
+        let lost = undelivered(&Vec::from_iter(unseen.iter().copied()), &fetch);
+        Ok(unseen.into_iter().map(str::to_owned).filter(|id| !lost.contains(id)).collect())
+    }
+
     /// Deletes the references whose full names are selected.
     pub fn delete_references(&self, is_selected: impl Fn(&str) -> bool) -> Result<()> {
         let names = self.git(&["for-each-ref", "--format=%(refname)"])?;

@@ -11,6 +11,8 @@
 //! | `record` | the contents of `jdoe.toml` |
 //! | `git`, `remote` | run git, locally and against a server |
 //! | `mirror` | fetches into `jdoe.git`, and exports its commits |
+//! | `activity` | asks GitHub when commits were pushed |
+//! | `visibility` | finds out whether anyone can read a repository |
 //! | `commits` | finds the parts that each commit works on, or has received solved |
 //! | `fetch` | `make collect` |
 //! | `unattended`, `storage` | the collections of the staff's job, and their shared objects |
@@ -18,6 +20,7 @@
 //!
 //! [`Collection`] offers `grade-all` the commits that the gradebook needs.
 
+mod activity;
 mod commits;
 mod feedback;
 mod fetch;
@@ -27,6 +30,7 @@ mod record;
 mod remote;
 mod storage;
 mod unattended;
+mod visibility;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -37,7 +41,7 @@ use course::manifest::Course;
 use crate::files;
 use crate::sources::download::graph::Graph;
 use crate::sources::download::timeline::Timeline;
-use crate::sources::download::{COLLECTION_FILE, Download};
+use crate::sources::download::{COLLECTION_FILE, Download, Submitter};
 use crate::sources::roster::Roster;
 use crate::text::plain;
 use commits::CommitReader;
@@ -49,7 +53,8 @@ use record::Record;
 pub use remote::Remote;
 pub(crate) use remote::identity;
 pub(crate) use storage::compact;
-pub(crate) use unattended::{Recorded, collect_unattended, trimmed_repositories};
+pub(crate) use unattended::{Recorded, Status, collect_unattended};
+pub(crate) use visibility::Anonymous;
 
 /// The collected repositories of a class.
 pub struct Collection {
@@ -103,8 +108,23 @@ impl Collection {
         Ok(())
     }
 
+    /// Returns the address at which `students` now have their repository, if the one at `address` has left the roster.
+    /// No other student may have had the new one, except those of the old one.
+    pub(crate) fn new_address(&self, address: &str, students: &[Submitter]) -> Option<String> {
+        let old =
+            self.records.values().find(|record| identity(&record.address) == address && record.is_retired)?;
+        let is_theirs = |new: &&Record| {
+            let mut members = new.collections.iter().flat_map(|sighting| &sighting.members);
+            let current = new.collections.last().map_or(&[][..], |sighting| &sighting.members);
+            !new.is_retired
+                && students.iter().all(|student| current.iter().any(|member| member.student == *student))
+                && members.all(|member| students.contains(&member.student) || old.has_had(&member.student))
+        };
+        self.records.values().find(is_theirs).map(|record| identity(&record.address))
+    }
+
     /// Pushes each of `pages` as `file` to the repository with its address, which is one without protocol and credentials.
-    /// Calls `report` with the address, the name and the outcome of each.
+    /// A public repository gets none. Calls `report` with the address, the name and the outcome of each.
     pub(crate) fn push_feedback<'a>(
         &self,
         remote: &Remote,
@@ -113,12 +133,16 @@ impl Collection {
         mut report: impl FnMut(&'a str, &str, Result<()>),
     ) {
         let progress = progress::Progress::new("pushing", pages.len() as u64);
+        let anonymous = Anonymous::default();
         for (done, (address, text)) in (0..).zip(pages) {
             progress.update(done, "");
             let found = self.records.iter().find(|(_, record)| identity(&record.address) == address);
             let record =
                 found.with_context(|| format!("it was not collected into {}", self.folder.display()));
-            let outcome = record.and_then(|(_, record)| feedback::push(remote, &record.address, file, &text));
+            let outcome = record.and_then(|(_, Record { address, .. })| {
+                ensure!(!anonymous.can_read(address)?, "anyone can read the repository: make it private");
+                feedback::push(remote, address, file, &text)
+            });
             progress.suspend(|| report(address, found.map_or(address, |(name, _)| name), outcome));
         }
     }

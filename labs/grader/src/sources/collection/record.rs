@@ -14,7 +14,7 @@ use crate::sources::download::{COLLECTION_FILE, Submitter};
 use crate::sources::time::Time;
 
 /// The newest version of the folder's format that this grader can read.
-const VERSION: u32 = 3;
+const VERSION: u32 = 4;
 
 /// The contents of [`COLLECTION_FILE`].
 #[derive(Serialize, Deserialize)]
@@ -29,6 +29,8 @@ pub struct Record {
     pub address: String,
     /// Whether the roster of the last collection lacked this address.
     pub is_retired: bool,
+    /// Whether anyone could read the repository when the staff's job last checked. Formats 1 to 3 had no such check.
+    pub is_public: bool,
     /// The reason why the last collection failed or lacks a branch or tag, if it does.
     pub error: Option<String>,
     /// The successful collections, oldest first.

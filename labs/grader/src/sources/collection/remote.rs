@@ -74,6 +74,12 @@ impl Remote {
         self.time.unwrap_or_else(Time::now)
     }
 
+    /// Returns the token, if it is for the server of `address`.
+    pub(super) fn token_for(&self, address: &str) -> Option<&str> {
+        let (server, token) = self.token.as_ref()?;
+        identity(address).starts_with(&format!("{}/", identity(server))).then_some(token)
+    }
+
     /// Runs a git command for `address` in `repository`, and returns its output. If it `may_retry` a throttled
     /// command, it calls `report` before each retry. The error is a [`Failure`] unless it is known to concern the
     /// connection.
@@ -152,7 +158,7 @@ fn ssh_command(repository: &Path) -> Result<Option<String>> {
 }
 
 /// Splits `address` into the server with its user and port, and the path. Returns `None` for a local path.
-fn split_server(address: &str) -> Option<(&str, &str)> {
+pub fn split_server(address: &str) -> Option<(&str, &str)> {
     match address.split_once("://") {
         Some((_, rest)) => rest.split_once('/').or(Some((rest, ""))),
         None => address.split_once(':').filter(|(server, _)| !server.contains('/')),

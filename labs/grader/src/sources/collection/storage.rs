@@ -1,6 +1,8 @@
 //! Makes a collection fit for the staff's repository: stores each object once, and limits what one student can add.
+//!
+//! An object counts against the limits of all repositories that have it, in equal shares, so their order does not matter.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -13,8 +15,10 @@ use super::record::{self, Record};
 use crate::files;
 use crate::sources::download::timeline::Sighting;
 
-/// The setting of a mirror that counts the bytes which it has added to the shared objects.
-const STORED_BYTES: &str = "tinykv.storedBytes";
+/// The large files that each release of the course replaces.
+const RELEASED: [&str; 2] = ["*labs/handout.zip", "book/*"];
+/// The number of bytes of those files that do not count against a repository's limit.
+const RELEASED_BYTES_MAX: u64 = 100 << 20;
 /// The maximum size of an archive that counts as code.
 const ARCHIVE_BYTES_MAX: u64 = 4 << 20;
 /// The maximum number of references in a repository. Each collection records all of them.
@@ -41,6 +45,15 @@ struct Shared {
     mirrors: Vec<Mirror>,
 }
 
+/// An object that a reference of a mirror leads to.
+struct Object {
+    id: String,
+    is_blob: bool,
+    bytes: u64,
+    /// Its compressed size.
+    stored_bytes: u64,
+}
+
 /// Moves the objects of the mirrors in `folder` into shared packs. The new collections of a repository that exceeds all
 /// limits become failures.
 ///
@@ -53,8 +66,9 @@ pub fn compact(folder: &Path) -> Result<()> {
     let entries = fs::read_dir(folder)?.collect::<Result<Vec<_>, _>>()?;
     let names =
         entries.iter().filter_map(|entry| Some(entry.file_name().to_str()?.strip_suffix(".git")?.to_owned()));
+    let (mut mirrors, mut holders) = (Vec::new(), HashMap::<String, u64>::new());
     for name in BTreeSet::from_iter(names) {
-        let (mirror, mut record) = (Mirror::of(folder, &name), records.remove(&name).unwrap_or_default());
+        let mirror = Mirror::of(folder, &name);
         if !mirror.exists()? {
             continue;
         }
@@ -63,15 +77,19 @@ pub fn compact(folder: &Path) -> Result<()> {
             fs::create_dir_all(&kept).and_then(|()| fs::write(kept.join(".keep"), ""))?;
         }
         // An empty repository may still change its hash function. Grading reports a damaged one.
-        if !mirror.git(&["for-each-ref", "--count=1"]).is_ok_and(|first| !first.is_empty()) {
-            continue;
+        if let Some(objects) = objects(&mirror).ok().filter(|objects| !objects.is_empty()) {
+            objects.iter().for_each(|object| *holders.entry(object.id.clone()).or_default() += 1);
+            mirrors.push((name, mirror, objects));
         }
+    }
+    for (name, mirror, objects) in mirrors {
+        let mut record = records.remove(&name).unwrap_or_default();
         let hash_function = mirror.git(&["rev-parse", "--show-object-format"])?;
         if !stores.contains_key(&hash_function) {
             stores.insert(hash_function.clone(), Shared::open(folder, &hash_function, &mirror)?);
         }
         let shared = stores.get_mut(&hash_function).expect("it was just inserted");
-        if let Some(reason) = shared.add(&mirror, &record)? {
+        if let Some(reason) = shared.add(&mirror, &record, &objects, &holders)? {
             shared.reject(&mirror, &mut record, reason)?;
             record.save(folder, &name)?;
         }
@@ -92,42 +110,47 @@ impl Shared {
         Ok(Shared { folder, ids, new_ids: Vec::new(), mirrors: Vec::new() })
     }
 
-    /// Selects the new objects of `mirror` that fit its limits. Returns the reason if no selection does.
-    fn add(&mut self, mirror: &Mirror, record: &Record) -> Result<Option<String>> {
+    /// Selects the new ones among the `objects` of `mirror` that fit its limits. Returns the reason if no selection does.
+    /// `holders` has the number of repositories that have each object.
+    fn add(
+        &mut self,
+        mirror: &Mirror,
+        record: &Record,
+        objects: &[Object],
+        holders: &HashMap<String, u64>,
+    ) -> Result<Option<String>> {
         if record.collections.last().is_some_and(has_too_many_references) {
             return Ok(Some(format!("it has more than {REFERENCES_MAX} branches and tags")));
         }
-        let objects = mirror.git(&["cat-file", "--batch-all-objects", "--batch-check"])?;
-        let objects = objects.lines().filter_map(|line| match Vec::from_iter(line.split(' '))[..] {
-            [id, kind, size] => Some((id, kind == "blob", size.parse::<u64>().ok()?)),
-            _ => None,
-        });
-        let objects = Vec::from_iter(objects.filter(|(id, ..)| !self.ids.contains(*id)));
-        if objects.is_empty() {
+        if objects.iter().all(|object| self.ids.contains(&object.id)) {
             return Ok(None);
         }
-        let stored: u64 = mirror.git(&["config", "--default=0", STORED_BYTES])?.parse()?;
+        let released = blobs(mirror, &RELEASED)?;
+        // One file must fit into a pack, however many students have it.
+        let is_huge = |object: &Object| object.stored_bytes > LIMITS[0].1 << 20;
+        let share =
+            |object: &&Object| object.stored_bytes / if is_huge(object) { 1 } else { holders[&object.id] };
         for (files, mebibytes_max) in LIMITS.into_iter().skip(mirror.is_trimmed()?.into()) {
             let sources = if files == Files::All { BTreeSet::new() } else { blobs(mirror, &SOURCES)? };
             let archives = if files == Files::SourcesAndSmallArchives { &ARCHIVES[..] } else { &[] };
             let archives = blobs(mirror, archives)?;
-            let selected = objects.iter().filter(|(id, is_blob, size)| {
-                let is_code = sources.contains(*id) || archives.contains(*id) && *size <= ARCHIVE_BYTES_MAX;
-                files == Files::All || !is_blob || is_code
+            let selected = objects.iter().filter(|Object { id, is_blob, bytes, .. }| {
+                let is_code = sources.contains(id) || archives.contains(id) && *bytes <= ARCHIVE_BYTES_MAX;
+                files == Files::All || !is_blob || is_code || self.ids.contains(id)
             });
-            let ids = Vec::from_iter(selected.map(|(id, ..)| (*id).to_owned()));
-            let Some(bytes) = packed_bytes(mirror, &ids, (mebibytes_max << 20).saturating_sub(stored))?
-            else {
+            let (ours, own): (Vec<_>, Vec<_>) =
+                selected.partition(|object| released.contains(&object.id) && !is_huge(object));
+            let [our_bytes, own_bytes] = [&ours, &own].map(|objects| objects.iter().map(share).sum::<u64>());
+            if own_bytes + our_bytes.saturating_sub(RELEASED_BYTES_MAX) > mebibytes_max << 20 {
                 continue;
-            };
+            }
             if files != Files::All {
                 mirror.git(&["config", TRIMMED[0], TRIMMED[1]])?;
                 // A tag may name a file that is left out.
                 mirror.delete_references(|name| name.starts_with("refs/offered/"))?;
             }
-            mirror.git(&["config", STORED_BYTES, &(stored + bytes).to_string()])?;
-            self.ids.extend(ids.iter().cloned());
-            self.new_ids.extend(ids);
+            let ids = ours.into_iter().chain(own).map(|object| object.id.clone());
+            self.new_ids.extend(ids.filter(|id| self.ids.insert(id.clone())));
             return Ok(None);
         }
         Ok(Some(format!("its source files and commits take more than {} MiB", LIMITS[2].1)))
@@ -193,14 +216,22 @@ fn blobs(mirror: &Mirror, patterns: &[&str]) -> Result<BTreeSet<String>> {
     Ok(changes.lines().filter_map(|line| line.split(' ').nth(3)).map(str::to_owned).collect())
 }
 
-/// Returns the size of a pack with the objects `ids`, unless it exceeds `bytes_max`.
-fn packed_bytes(mirror: &Mirror, ids: &[String], bytes_max: u64) -> Result<Option<u64>> {
-    if ids.is_empty() {
-        return Ok(Some(0));
-    }
-    let pack = tempfile::tempfile()?;
-    let outcome = git::run(mirror.command().args(["pack-objects", "-q", "--stdout"]), &lines(ids), &pack);
-    let bytes = pack.metadata()?.len();
-    // Git is stopped if its output is far too large.
-    if bytes > bytes_max { Ok(None) } else { outcome.map(|()| Some(bytes)) }
+/// Returns the objects that the references of `mirror` lead to, except the files that were left out.
+fn objects(mirror: &Mirror) -> Result<Vec<Object>> {
+    let ids = mirror.git(&["rev-list", "--all", "--objects", "--no-object-names", "--missing=allow-any"])?;
+    let describe = [
+        "cat-file",
+        "--buffer",
+        "--batch-check=%(objectname) %(objecttype) %(objectsize) %(objectsize:disk)",
+    ];
+    let parse = |line: &str| match Vec::from_iter(line.split(' '))[..] {
+        [id, kind, bytes, stored] => Some(Object {
+            id: id.into(),
+            is_blob: kind == "blob",
+            bytes: bytes.parse().ok()?,
+            stored_bytes: stored.parse().ok()?,
+        }),
+        _ => None,
+    };
+    Ok(git::text(mirror.command().args(describe), &ids)?.lines().filter_map(parse).collect())
 }

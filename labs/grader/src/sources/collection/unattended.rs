@@ -5,16 +5,19 @@ use std::path::Path;
 
 use anyhow::Result;
 
-use super::fetch::{Addresses, Fetcher};
+use super::fetch::{Addresses, Fetcher, JOBS};
+use super::mirror::Mirror;
 use super::record::{self, Record};
+use super::remote::identity;
 use super::storage;
+use super::visibility::Anonymous;
 use crate::sources::download::timeline::{Member, Sighting};
 
 /// The outcomes of a collection that are recorded.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Recorded {
     All,
-    /// Only those of repositories that have changed, or that have failed before. A run may repeat this every hour.
+    /// Only those of repositories that have changed, or that have failed before. A run repeats this while a problem lasts.
     Changes,
 }
 
@@ -22,7 +25,7 @@ pub enum Recorded {
 #[derive(Default)]
 pub struct Collected {
     pub total: usize,
-    /// The name and the error of each repository that failed or is incomplete.
+    /// The name and the error of each repository that failed.
     pub failures: Vec<String>,
     /// Whether any repository was fetched. Otherwise the cause is on our side, and no failure is recorded.
     pub has_fetched: bool,
@@ -51,7 +54,14 @@ pub fn collect_unattended(
     };
     let mut records = before.clone();
     records.retain(|_, record| !record.is_retired || !record.collections.is_empty());
-    let records = fetcher.fetch_all(records, &members, &|_, _| Ok(()))?;
+    let mut records = fetcher.fetch_all(records, &members, &|_, _| Ok(()))?;
+    let anonymous = Anonymous::default();
+    let current =
+        Vec::from_iter(records.values_mut().filter(|record| !record.is_retired && record.error.is_none()));
+    labs::parallel::map(current.into_iter(), JOBS, |record| {
+        record.is_public = anonymous.can_read(&record.address).unwrap_or(record.is_public);
+        anyhow::Ok(())
+    })?;
     let is_fetched = |name: &String| records[name].collections.len() > before[name].collections.len();
     let mut collected = Collected {
         total: members.len(),
@@ -96,14 +106,35 @@ fn has_changed(old: &Record, new: &Record) -> bool {
     let tips = |record: &Record| {
         record.collections.last().map(|sighting| Vec::from_iter(Sighting::tips(sighting).cloned()))
     };
-    old.error != new.error || tips(old) != tips(new)
+    old.error != new.error || old.is_public != new.is_public || tips(old) != tips(new)
 }
 
-/// Returns the names of the repositories in `folder` of which only the code is stored.
-///
-/// # Errors
-/// The folder cannot be read.
-pub fn trimmed_repositories(folder: &Path) -> Result<Vec<String>> {
-    let is_trimmed = |name: &String| super::mirror::Mirror::of(folder, name).is_trimmed().unwrap_or(false);
-    Ok(record::read_all(folder)?.into_keys().filter(is_trimmed).collect())
+/// The state of the repositories of the roster after the last collection.
+#[derive(Default)]
+pub struct Status {
+    pub total: usize,
+    /// The name and the error of each that failed or is incomplete, by its address without protocol and credentials.
+    pub failed: BTreeMap<String, (String, String)>,
+    /// The names of those that anyone can read.
+    pub public: Vec<String>,
+    /// The names of those of which only the code is stored.
+    pub trimmed: Vec<String>,
+}
+
+impl Status {
+    /// Reads the collection in `folder`. One that is missing or damaged has no repositories.
+    pub fn read(folder: &Path) -> Status {
+        let mut status = Status::default();
+        for (name, record) in record::read_all(folder).unwrap_or_default() {
+            if !record.is_retired {
+                status.total += 1;
+                status
+                    .failed
+                    .extend(record.error.map(|error| (identity(&record.address), (name.clone(), error))));
+                status.public.extend(record.is_public.then(|| name.clone()));
+            }
+            status.trimmed.extend(Mirror::of(folder, &name).is_trimmed().unwrap_or(false).then_some(name));
+        }
+        status
+    }
 }

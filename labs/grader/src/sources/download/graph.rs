@@ -1,5 +1,7 @@
 //! The commits of a [`Timeline`] as a graph, with the evidence about when each was pushed.
 
+mod pushes;
+
 use std::collections::HashMap;
 use std::ops::{Index, IndexMut};
 
@@ -41,6 +43,12 @@ pub struct Node<'a> {
     pub on_branch_or_tag: Reached<Time>,
     /// When the commit has entered the [line](Graph::line) of the default branch.
     pub on_default_branch: Reached<Time>,
+    /// The time by which the server had the commit, according to its record of pushes.
+    pub pushed_by: Option<Time>,
+    /// The time of the push that brought the commit, if no earlier one can have brought it.
+    pub push_time: Option<Time>,
+    /// The time of the push that removed the commit, if no collection has found it on a reference.
+    pub removed_at: Option<Time>,
 }
 
 type Reference<'a> = (&'static str, &'a str);
@@ -92,6 +100,9 @@ impl<'a> Graph<'a> {
                 reference,
                 on_branch_or_tag: Reached::Never,
                 on_default_branch: Reached::Never,
+                pushed_by: None,
+                push_time: None,
+                removed_at: None,
                 previous_collection: timeline.collections[..collection].last().map(|sighting| sighting.time),
                 newer_ancestor: newest_ancestor.filter(|newest| newest.seconds() > time.seconds()),
             });
@@ -102,6 +113,7 @@ impl<'a> Graph<'a> {
             graph.record_places(sighting, previous_collection);
             previous_collection = Some(sighting.time);
         }
+        graph.record_pushes();
         graph
     }
 

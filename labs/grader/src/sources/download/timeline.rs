@@ -75,6 +75,23 @@ pub struct Sighting {
     /// The students to whom the roster gave the repository. Empty if they were not recorded.
     #[serde(default)]
     pub members: Vec<Member>,
+    /// The pushes that the server has reported for the first time, oldest first. `None` if it was not asked, as by all
+    /// releases before 0.10.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pushes: Option<Vec<Push>>,
+    /// The last commits of the branches that those pushes have replaced or deleted before any collection saw them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub recovered: BTreeSet<String>,
+}
+
+/// A change of a branch, as the server has recorded it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Push {
+    pub time: Time,
+    /// The branch's last commit before the change, unless it is new.
+    pub before: Option<String>,
+    /// Its last commit afterwards, unless it was deleted.
+    pub after: Option<String>,
 }
 
 /// A student of a repository, as the roster of one collection described the student.
@@ -115,23 +132,29 @@ impl Sighting {
             tags,
             other_references,
             members: Vec::new(),
+            pushes: None,
+            recovered: BTreeSet::new(),
         }
     }
 
-    /// Returns the commit of each branch and tag, starting with the default branch.
+    /// Returns the commit of each branch and tag, starting with the default branch, and then the recovered ones.
     pub fn branch_and_tag_tips(&self) -> impl Iterator<Item = &String> {
-        self.head.iter().chain(self.branches.values()).chain(self.tags.values())
+        self.head.iter().chain(self.branches.values()).chain(self.tags.values()).chain(&self.recovered)
     }
 
-    /// Does what [`Sighting::branch_and_tag_tips`] does, without the tags that Classroom 50 gives to every push, such as
-    /// `submit/2026-11-20T10-00-00Z-a1b2c3d`.
+    /// Returns the commit of each branch, starting with the default branch, and of each of the student's own tags.
     pub fn tips_chosen_by_student(&self) -> impl Iterator<Item = &String> {
+        self.head.iter().chain(self.branches.values()).chain(self.tags_chosen_by_student())
+    }
+
+    /// Returns the commit of each tag, except those that Classroom 50 gives to every push, such as
+    /// `submit/2026-11-20T10-00-00Z-a1b2c3d`.
+    pub fn tags_chosen_by_student(&self) -> impl Iterator<Item = &String> {
         let is_automatic = |name: &str| {
             let time = name.strip_prefix("submit/").and_then(|rest| rest.get(..20)).unwrap_or_default();
             jiff::civil::DateTime::strptime("%Y-%m-%dT%H-%M-%SZ", time).is_ok()
         };
-        let tags = self.tags.iter().filter(move |(name, _)| !is_automatic(name)).map(|(_, commit)| commit);
-        self.head.iter().chain(self.branches.values()).chain(tags)
+        self.tags.iter().filter(move |(name, _)| !is_automatic(name)).map(|(_, commit)| commit)
     }
 
     /// Returns the commit of each reference, starting with the default branch.

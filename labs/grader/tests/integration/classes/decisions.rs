@@ -23,7 +23,7 @@ fn assert_only_change(term: &Term, text: &str) {
 }
 
 /// Adds a row that acknowledges all entries that have a code.
-fn acknowledge(term: &Term) {
+pub fn acknowledge(term: &Term) {
     let codes = Vec::from_iter(term.actions().into_iter().filter_map(|action| action.code));
     let rows = std::fs::read_to_string(term.path("out/acknowledged.csv")).unwrap_or("entry".into());
     term.put("out/acknowledged.csv", format!("{rows}\n{}", codes.join(" ")));

@@ -161,7 +161,15 @@ fn a_collection_and_a_gradebook_of_release_fb1d24d4_keep_their_evidence() {
     complete_addresses(&term, &["red", "blue", "ed", "flo", "gus"]);
     assert_eq!(term.enrol(&format!("{SWAPPED_TEAMS_ROSTER}\ned,,\nflo,,\ngus,,")).collect(after(21)), 0);
     assert_eq!(graded(&term), "100, 100, 40, 40, 80, ?, ?");
-    assert_eq!(term.read("repos/collection.toml"), "version = 3\n");
+    assert_eq!(term.read("repos/collection.toml"), "version = 4\n");
+}
+
+/// In the fixture, GitHub has recorded the pushes, and the only collection was six hours late. Bo has pushed three hours late.
+#[test]
+fn a_collection_and_a_gradebook_of_format_4_keep_the_times_of_pushes() {
+    let term = fixture("format-4");
+    assert_eq!((term.cells(), term.entries()), ("100, 90, 100, 100".into(), vec![]));
+    assert_eq!(graded(&term), "100, 90, 100, 100");
 }
 
 #[test]

@@ -3,6 +3,7 @@
 mod authorship;
 mod candidates;
 mod changes;
+mod copies;
 mod decisions;
 mod downloads;
 mod evidence;
@@ -15,6 +16,7 @@ mod limits;
 mod pages;
 mod platforms;
 mod policies;
+mod pushes;
 mod repositories;
 mod rosters;
 mod rows;
@@ -23,6 +25,7 @@ mod servers;
 mod storage;
 mod stub;
 mod terms;
+mod web;
 
 use std::fs;
 use std::io::{Cursor, Write as _};

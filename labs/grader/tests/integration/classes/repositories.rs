@@ -198,7 +198,7 @@ fn collect_errors_name_their_cause() {
         assert!(error.contains(cause), "{error}");
     }
     assert!(!folder.exists());
-    term.put("repos/collection.toml", "version = 4");
+    term.put("repos/collection.toml", "version = 5");
     let error = grader::sources::collection::Collection::open(&folder).err().unwrap().to_string();
     assert!(error.contains("use a newer grader"), "{error}");
 }

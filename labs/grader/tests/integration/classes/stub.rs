@@ -225,7 +225,7 @@ impl Term {
     }
 }
 
-fn config() -> CourseConfig {
+pub fn config() -> CourseConfig {
     let weights = COURSE.parts.iter().map(|part| (part.id.clone(), 100.0)).collect();
     CourseConfig { weights, ..CourseConfig::default() }
 }

@@ -1,7 +1,7 @@
 # Collects and grades the class, and commits the results. docs/src/staff-job.md describes the job and its secrets.
 name: grades
 on:
-  # GitHub delays and drops most runs at the full hour. A run without work ends in seconds, but is billed as a minute.
+  # GitHub may start a run hours late, most often at the full hour. A run without work is billed as a minute.
   schedule:
     - cron: "7 * * * *"
   push:

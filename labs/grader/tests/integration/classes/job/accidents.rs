@@ -10,9 +10,8 @@ fn a_run_is_red_until_its_problem_is_gone_and_then_idle() {
     class.sh("mv server/cy.git away.git");
     class.edit(EXTENSIONS, "student,part,days\nzed,2aa,1").fail(noon(2), "1 of 3 repositories");
     class.assert_summary_has(&["has failed", "cy: ", "extensions.csv, line 2", "zed"]);
-    let head = class.head();
-    class.fail(noon(3), "zed");
-    assert_eq!(class.head(), head, "a retry that finds nothing new commits nothing");
+    let head = class.fail(noon(3), "zed").head();
+    assert_eq!(class.succeed(noon(3) + 3600).head(), head);
     class.edit(EXTENSIONS, "").sh("mv away.git server/cy.git");
     let head = class.succeed(noon(4)).head();
     assert_eq!(class.succeed(noon(5)).head(), head);
@@ -196,7 +195,7 @@ fn a_changed_grade_is_listed_until_it_is_returned_again() {
     assert!(class.request(hourly(6, 2), Some("2aa")).contains("bo: "));
     class.fail(hourly(6, 3), "has not reached all").assert_summary_has(&["50 was returned"]);
     class.sh("git -C server/bo.git config --unset receive.maxInputSize");
-    assert!(!class.succeed(hourly(6, 4)).stored("class/README.md").contains("Changed"));
+    assert!(!class.succeed(hourly(7, 3)).stored("class/README.md").contains("Changed"));
     assert!(class.sh("git -C server/bo.git show tinykv-feedback:project2aa.md").contains("40 of 80"));
 }
 

@@ -1,14 +1,13 @@
 //! `labs/grader/job/run` with the real grader. A stub of cargo counts the builds, and no run has time to grade.
 
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::TcpListener;
-
 use grader::class::remembered::keep_seeds;
 use grader::submission::sandbox;
 
 use super::{Class, EXTENSIONS, hourly};
 use crate::classes::git::noon;
+use crate::classes::pushes::has_gh;
 use crate::classes::seeds::store;
+use crate::classes::web::{Reply, Server};
 
 const KEY: &str = "0123456789abcdef0123456789abcdef";
 const GITLAB: &str = "GITLAB_CI=true VISIBILITY=private CI_DEFAULT_BRANCH=main";
@@ -133,18 +132,9 @@ fn with_cron_an_early_failure_leaves_a_trace_and_the_deadline_is_collected() {
 #[ignore = "slow"]
 fn the_token_replaces_an_earlier_credential_helper() {
     let Some(class) = class() else { return };
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let server = format!("http://{}", listener.local_addr().unwrap());
-    let (sender, credentials) = std::sync::mpsc::channel();
-    std::thread::spawn(move || {
-        for mut stream in listener.incoming().flatten() {
-            let lines =
-                BufReader::new(&stream).lines().map_while(Result::ok).take_while(|line| !line.is_empty());
-            lines.filter(|line| line.starts_with("Authorization")).for_each(|line| _ = sender.send(line));
-            let response = "HTTP/1.1 401 No\r\nWWW-Authenticate: Basic\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
-            _ = stream.write_all(response.as_bytes());
-        }
-    });
+    let web =
+        Server::start(|_| Reply { headers: "WWW-Authenticate: Basic\r\n".into(), ..Reply::status(401) });
+    let server = &web.url;
     class.sh("git config --global credential.helper '!echo username=other; echo password=other; :'");
     class.edit("class/repository.txt", format!("{server}/{{login}}.git"));
     class.start(
@@ -153,8 +143,35 @@ fn the_token_replaces_an_earlier_credential_helper() {
         false,
         "3 of 3",
     );
-    let credentials = Vec::from_iter(credentials.try_iter());
+    let requests = web.requests();
+    let credentials = Vec::from_iter(requests.lines().filter(|line| line.starts_with("Authorization")));
     // This is `token:secret`.
-    let is_token = |line: &String| line.ends_with("dG9rZW46c2VjcmV0");
+    let is_token = |line: &&str| line.ends_with("dG9rZW46c2VjcmV0");
     assert!(!credentials.is_empty() && credentials.iter().all(is_token), "{credentials:?}");
+}
+
+#[test]
+fn a_platform_that_does_not_report_the_visibility_is_sent_to_cron() {
+    let Some(class) = class() else { return };
+    let output =
+        class.start("GITHUB_ACTIONS=true GITEA_ACTIONS=true VISIBILITY=", noon(2), false, "with cron");
+    assert!(!output.contains("is not private"), "{output}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn on_github_the_job_asks_for_push_times_with_the_token_of_the_class() {
+    let Some(class) = class().filter(|_| has_gh()) else { return };
+    let web = Server::start(|_| Reply::status(404));
+    let server = &web.url;
+    class.sh(&format!("git config --global url.$HOME/server/.insteadOf {server}/course/"));
+    class.edit("class/repository.txt", format!("{server}/course/{{login}}.git"));
+    let variables =
+        format!("GH_TELEMETRY=0 CLASS_TOKEN=secret GITHUB_SERVER_URL={server} GITHUB_API_URL={server}/api");
+    class.start(&variables, noon(2), true, "Collecting");
+    let requests = web.requests();
+    let with_token = requests.split("GET ").filter(|request| request.contains("secret"));
+    let mut paths = Vec::from_iter(with_token.filter_map(|request| request.split('?').next()));
+    paths.sort();
+    assert_eq!(paths, ["ann", "bo", "cy"].map(|name| format!("/api/repos/course/{name}/activity")));
 }

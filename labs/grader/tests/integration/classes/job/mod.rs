@@ -3,8 +3,9 @@
 mod accidents;
 mod entry;
 mod generated;
+mod problems;
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -19,6 +20,8 @@ use grader::sources::download::Download;
 use grader::sources::roster::Roster;
 use grader::sources::time::Time;
 use grader::submission::test_version::TestVersion;
+use labs::grade::worker::Program;
+use labs::grade::{Options, Silent, run_part};
 
 use crate::classes::git::{after, noon};
 use crate::classes::root;
@@ -37,6 +40,10 @@ struct Class {
     has_key: Cell<bool>,
     /// A script that runs once, when the next grading starts.
     meanwhile: Cell<Option<&'static str>>,
+    /// The target of each grading so far.
+    gradings: RefCell<Vec<String>>,
+    /// The command that starts a real test process. Without one, the results come from the code alone.
+    worker: RefCell<Option<Program>>,
 }
 
 /// The machine with the clone `root`.
@@ -62,12 +69,16 @@ impl Machine for Stub<'_> {
 
     fn grade(&self, target: &str, _: Instant) -> Result<Progress> {
         self.rehearse(target)?;
+        self.class.gradings.borrow_mut().push(target.to_owned());
         self.class.meanwhile.take().into_iter().for_each(|script| _ = self.class.sh(script));
         let (out, config) = (self.root.join("class/grades"), CourseConfig::load(&self.root, &COURSE)?);
         let tests = TestVersion::of(&self.root, &config, &COURSE.target(target)?.1, &COURSE.parts)?;
         let (mut roster, digest) = (Some(Roster::read(&self.root.join(ROSTER))?), tests.append_to(target));
         let grade = |commits: &Download| {
             class::record_run(&out, target, commits, roster.take(), |results, commit, path| {
+                let worker = self.class.worker.borrow();
+                let has_passed = worker.as_ref().map_or(Ok(true), run_test_process)?;
+                let path = if has_passed { path } else { Path::new("no code") };
                 stub::grade(results, target, (0, &digest), commit, path)
             })
         };
@@ -79,7 +90,9 @@ impl Machine for Stub<'_> {
 
 impl Class {
     fn new(is_on_ci: bool) -> Class {
-        let class = Class { term: Term::new(""), is_on_ci, has_key: true.into(), meanwhile: None.into() };
+        let (meanwhile, gradings, worker) = Default::default();
+        let class =
+            Class { term: Term::new(""), is_on_ci, has_key: true.into(), meanwhile, gradings, worker };
         for student in ["ann", "bo", "cy"] {
             class.term.push_files(student, "main", noon(1), &[("raft/src/election.rs", TEMPLATE)]);
         }
@@ -198,6 +211,7 @@ impl Class {
         let settings = Settings {
             root: root.to_owned(),
             branch: None,
+            is_on_ci: self.is_on_ci,
             grades_all: false,
             feedback: feedback.map(Into::into),
             remote: Remote::new(None, Time::from_unix_seconds(time)),
@@ -215,7 +229,8 @@ impl Class {
 
     /// Makes the staff's server reject the job's pushes, or accept them again.
     fn refuse_pushes(&self, refuses: bool) {
-        let hook = "#!/bin/sh\\nread -r _ new _; [ \"$(git log -1 --format=%%an $new)\" = a ]";
+        let hook = "#!/bin/sh\\nread -r _ new _; [ \"$(git log -1 --format=%%an $new)\" = a ] ||
+            { echo main is protected; echo ask an owner; echo or use a branch; false; }";
         self.sh(&match refuses {
             true => format!(
                 "cd staff.git; mkdir -p hooks; printf '{hook}' >hooks/pre-receive; chmod +x hooks/pre-receive"
@@ -228,4 +243,11 @@ impl Class {
 /// Returns the time of the hourly run with the number `hour` after the end of `day`.
 fn hourly(day: i64, hour: i64) -> i64 {
     after(day) + hour * 3600 + 7 * 60
+}
+
+/// Runs the test of `worker` as the grader does, and returns whether it has passed.
+fn run_test_process(worker: &Program) -> Result<bool, String> {
+    let options = Options { sandbox: Some("limits".into()), jobs: 1, ..Options::bare() };
+    let results = run_part(COURSE.part("2aa").unwrap(), worker.clone(), &COURSE, &options, &Silent);
+    Ok(results.map_err(|error| format!("{error:#}"))?.1[0].points > 0)
 }
