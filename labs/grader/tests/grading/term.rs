@@ -13,7 +13,7 @@ use crate::shell::Shell;
 use crate::{can_grade, root, write};
 
 /// The commit of the last release.
-const LAST_RELEASE: &str = "700817b8";
+const LAST_RELEASE: &str = "00501105";
 /// The commit of the first release, whose trees do not compile with the current tests.
 const FIRST_RELEASE: &str = "03cb27d";
 
@@ -90,10 +90,14 @@ fn full_semester_produces_the_expected_totals() {
     if !can_grade("no term was run") || !shell.has("zip") || !shell.check_out(LAST_RELEASE) {
         return;
     }
-    shell.run(LAST_RELEASE, "make -s init-course OUT=../course PART=2aa FLAGS=--no-book", "is ready");
     shell.run(
         LAST_RELEASE,
-        "make -s lab FROM=2ab OUT=../solved-2aa; make -s lab FROM=2ac OUT=../solved-2ab",
+        "make -s init-course OUT=../course PART=2aa LEVEL=guided FLAGS=--no-book",
+        "is ready",
+    );
+    shell.run(
+        LAST_RELEASE,
+        "make -s lab FROM=2ab LEVEL=guided OUT=../solved-2aa; make -s lab FROM=2ac LEVEL=guided OUT=../solved-2ab",
         "",
     );
     // Alice and Carol get the tree without git. Alice solves 2aa and commits nothing; Carol never updates.
@@ -207,7 +211,8 @@ fn a_guided_tree_of_the_last_release_keeps_its_points() {
     // The student's files are those of the solved tree, in which the given files are the same.
     shell.run(
         LAST_RELEASE,
-        "make -s lab FROM=1 OUT=../course; make -s lab FROM=5 OUT=../solved; cp -R ../course ../alice
+        "make -s lab FROM=1 LEVEL=guided OUT=../course; make -s lab FROM=5 LEVEL=guided OUT=../solved
+         cp -R ../course ../alice
          for crate in raft kv scheduler; do cp -R ../solved/$crate/src ../alice/$crate; done",
         "",
     );
@@ -238,9 +243,7 @@ fn an_open_tree_of_the_last_release_keeps_its_points() {
     grade(&shell, "2aa", "bob", &["project2aa: 90/90 points"]);
     grade(&shell, "2aa", "bob/raft", &["project2aa: 90/90 points"]);
     shell.run(".", "staff publish FLAGS=--no-book OUT=$PLACE/bobs-course", "committed");
-    shell.expect_failure("bob", "make -s update UPSTREAM=../bobs-course", "raft/src/log.rs");
-    // This is the step of the changelog.
-    shell.run("bob", "git checkout --ours raft/src; commit; grep level labs/stamped.toml", "open");
+    shell.run("bob", "make -s update UPSTREAM=../bobs-course", "is updated");
     for (part, points) in [("2aa", 90), ("2c-raft", 40), ("3a", 60)] {
         grade(&shell, part, "bob", &[&format!("project{part}: {points}/{points} points")]);
     }
@@ -260,7 +263,7 @@ fn a_tree_of_the_last_release_keeps_its_work_in_a_part_that_is_not_graded() {
         &format!("echo \"parts = ['2a']\" | tee instructor/course.toml >{LAST_RELEASE}/course.toml"),
         "",
     );
-    shell.run(LAST_RELEASE, "make -s lab FROM=2aa OUT=../course; cp -R ../course ../alice", "");
+    shell.run(LAST_RELEASE, "make -s lab FROM=2aa LEVEL=guided OUT=../course; cp -R ../course ../alice", "");
     shell.run("alice", "change kv/src/txn/mvcc/txn.rs 'todo!(\"4a' 'let mine = 1; todo!(\"4a'", "");
     shell.run(".", "staff publish FLAGS=--no-book COURSE=$PLACE/instructor OUT=$PLACE/course", "committed");
     shell.run("alice", "make -s update UPSTREAM=../course", "is updated");
@@ -353,17 +356,13 @@ fn a_class_that_the_job_of_the_last_release_has_started_continues_with_the_same_
     shell.run("staff", "git pull -q; git rm -rq -- . ':!class'", "");
     tree::write(&tree::of_course(&root(), &[]).unwrap(), &shell.path("release"), false).unwrap();
     shell.run("staff", "cp -R ../release/. .; commit; git push -q", "");
-    // The old script has no work, and pulls the new one.
     let run = |time: i64| format!("CARGO=$PLACE/cargo TINYKV_TEST_TIME={time} labs/grader/job/run");
-    shell.run("cron", &run(1_759_885_620), "Nothing to do");
     shell.run("cron", &run(1_759_889_220), "Grading project2aa");
     shell.run("cron", &run(1_759_892_820), "Nothing to do");
     assert_eq!(shell.read("cron/class/import/project2aa/moodle.csv"), before);
     let summary = shell.read("cron/class/README.md");
-    assert!(
-        summary.matches("<li><a").count() == 1 && summary.contains("has no work on this part"),
-        "{summary}"
-    );
+    let entries = summary.split("<li><a").skip(1).filter(|entry| !entry.contains("Possible copy"));
+    assert!(entries.count() == 1 && summary.contains("has no work on this part"), "{summary}");
     shell.run("cron", &run(1_759_968_420), "Grading project2aa");
     shell.run("cron", "$PLACE/grader why class/grades/ann@*.json class/repos/ann.git", "Raft::campaign");
 }
