@@ -142,7 +142,7 @@ fn plans_and_results_of_a_newer_format_are_rejected() {
 fn signed_results_of_a_newer_format_are_rejected() {
     let mut site = Site::new();
     site.run(&format!("cp -R '{}' data; mkdir class", fixture(latest(), "grades").display())).unwrap();
-    fs::write(site.path("data/class.toml"), "version = 9\n").unwrap();
+    fs::write(site.path("data/class.toml"), "version = 10\n").unwrap();
     fs::write(site.path("data/grades.csv"), "other,columns\n1,2\n").unwrap();
     let grader = format!("exec '{}'", program("grader").display());
     let course = format!("--course '{}'", crate::support::root().display());
