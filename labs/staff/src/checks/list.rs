@@ -198,7 +198,7 @@ fn grader_checks() -> Vec<Check> {
         with_variables("submissions", "ordinary::").small("ORDINARY=make-handin").full("ORDINARY=all"),
         Check::shell("grader-tests", grading("{}"))
             .small("additions:: debugging::a_failure git_class::git_assignment isolation:: publishing::the_next update::")
-            .full("additions:: debugging:: git_class:: isolation:: publishing:: update::"),
+            .full("accidents:: additions:: debugging:: git_class:: isolation:: publishing:: update::"),
         Check::shell("older-trees", grading("{}")).small("term::a_tree_of_the_last").full("term::"),
         // In shards, one wrong command does not repeat all of the manual.
         Check::make("guide").small("SHARD=4/5 ONLY='my-course GIT=1'").split(&[1, 2, 3, 4, 5], "SHARD={}/5"),
