@@ -65,7 +65,7 @@ impl Roster {
             for identity in student.unique_identifiers().into_iter().chain([format!("{student:?}")]) {
                 if let Some(line) = lines.insert(identity, row.line) {
                     bail!(
-                        "line {}: {} has the same id, login or email address as line {line}: remove or \
+                        "line {}: {} has the same id, login, account or email address as line {line}: remove or \
                          correct one row",
                         row.line,
                         plain(student.title()),

@@ -78,7 +78,7 @@ fn another_encoding_is_an_error_that_names_the_line() {
 #[test]
 fn roster_errors_name_the_line() {
     for (text, expected) in [
-        ("name,id\nA,1\n\nB,01\n", "line 4: B has the same id, login or email address as line 2"),
+        ("name,id\nA,1\n\nB,01\n", "line 4: B has the same id, login, account or email address as line 2"),
         ("name,id\nLi, Bo,1\n", "line 2: the row has more cells"),
         ("name,id\nA,1.2E+11\n", "line 2: the spreadsheet has rounded"),
         ("name,id\n\"A,1\nB,2\n", "line 2: a cell continues"),
