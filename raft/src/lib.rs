@@ -182,6 +182,3 @@ pub use status::{ProgressState, ProgressStatus, Role, Status};
 pub use storage::{MemStorage, RaftState, Storage, data_bytes, limit_bytes};
 pub use trace::{Brief, brief};
 pub use types::{Index, LogId, NONE, PeerId, Term, Ticks};
-
-// For student trees, whose code may use this crate.
-use sealed_body as _;

@@ -58,6 +58,3 @@ pub mod view;
 pub use change::Change;
 pub use cluster::Cluster;
 pub use error::{Error, Result};
-
-// For student trees, whose code may use this crate.
-use sealed_body as _;

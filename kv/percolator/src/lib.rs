@@ -18,6 +18,5 @@ pub use cluster::{Cluster, Route, RpcError, Transport, physical_ms};
 pub use error::{Error, Result};
 pub use rpc::{Request, Response, Rpc};
 
-// For student trees, whose code may use these crates.
+// Students may log from the functions that they write.
 use log as _;
-use sealed_body as _;
