@@ -79,13 +79,17 @@ async fn counter(client: &TransactionClient) -> Result<()> {
         let client = client.clone();
         tasks.spawn(async move {
             for _ in 0..INCREMENTS {
-                let mut txn = begin(&client).await?;
+                let (mut txn, mut started) = (begin(&client).await?, Instant::now());
                 // The lock fails if another transaction commits while this one waits.
                 let mut attempts = 1;
                 let found = loop {
                     match txn.get_for_update("lock-counter".to_owned()).await {
                         Err(_) if attempts < TASKS * INCREMENTS => attempts += 1,
                         found => break found?,
+                    }
+                    // Waiters are not queued, and a transaction that has waited for 20 s would get an expired lock.
+                    if started.elapsed() > Duration::from_secs(5) {
+                        (txn, started) = (begin(&client).await?, Instant::now());
                     }
                 };
                 txn.put("lock-counter".to_owned(), [found.unwrap_or_default(), vec![b'1']].concat()).await?;
