@@ -47,16 +47,23 @@ fn unwritable_directory() -> Option<&'static Path> {
 fn create_unflushable_database(path: &Path) -> Option<()> {
     let unwritable_directory = unwritable_directory()?;
     let engine = FjallEngine::open(path, &Cf::ALL).unwrap();
-    let mut batch = WriteBatch::new();
-    batch.put(Cf::Default, "k".to_owned(), vec![7; 1000]);
-    engine.write(batch).unwrap();
+    for _ in 0..6 {
+        let mut batch = WriteBatch::new();
+        batch.put(Cf::Default, "k".to_owned(), vec![7; 1000]);
+        engine.write(batch).unwrap();
+    }
     engine.sync().unwrap();
     drop(engine);
-    let journals = path.join("data/db");
-    for journal_id in 1..6 {
-        // fjall treats every journal but the last as a full memtable.
-        fs::copy(journals.join("0.jnl"), journals.join(format!("{journal_id}.jnl"))).unwrap();
+    // The last batches move to journals of their own. fjall treats every journal but the last as a full memtable.
+    let journal = |id: u64| path.join(format!("data/db/{id}.jnl"));
+    let mut bytes = fs::read(journal(0)).unwrap();
+    bytes.truncate(1 << 16);
+    let mut ends = Vec::from_iter((0..=bytes.len()).filter(|end| bytes[..*end].ends_with(b"FJL\x03")));
+    bytes.truncate(ends.pop().unwrap());
+    for id in (1..6).rev() {
+        fs::write(journal(id), bytes.split_off(ends.pop().unwrap())).unwrap();
     }
+    fs::write(journal(0), bytes).unwrap();
     for keyspace in keyspaces(path) {
         let tables = keyspace.join("tables");
         fs::remove_dir(&tables).unwrap();
