@@ -59,6 +59,11 @@ impl fmt::Debug for Modify {
 }
 
 impl Modify {
+    /// Returns whether this change deletes a range.
+    pub fn is_range(&self) -> bool {
+        matches!(self, Modify::DeleteRange { .. })
+    }
+
     /// Returns the approximate memory use of this change, in bytes.
     pub fn bytes(&self) -> u64 {
         let text = match self {

@@ -36,7 +36,13 @@ pub fn set_aside(
     let mut notes = assembly.notes.clone();
     notes.push(Note::new(Effect::Replaced, Path::new(&first.at), None, message));
     notes.sort_by_key(|note| note.effect);
-    Some(Assembly { files, notes, own: assembly.own.clone(), may_break_build: assembly.may_break_build })
+    Some(Assembly {
+        files,
+        notes,
+        own: assembly.own.clone(),
+        handed_out_parts: assembly.handed_out_parts.clone(),
+        ..*assembly
+    })
 }
 
 /// Returns the earliest part that has a hole in `file`.

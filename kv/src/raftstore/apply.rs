@@ -15,7 +15,7 @@ use super::meta::keys;
 use super::meta::region::{find_peer_by_id, tombstone};
 use super::msg::{ApplyRes, Callback, CmdResult, ExecResult, PeerMsg, Registration};
 use super::proposals::PendingProposals;
-use crate::engine::{Cf, Op, WriteBatch};
+use crate::engine::{self, Cf, Op, WriteBatch};
 
 /// The state of an apply FSM, which applies one region's committed entries to this store's data.
 pub struct Apply {
@@ -32,9 +32,12 @@ pub struct Apply {
     apply_state: RaftApplyState,
     /// Term of the last applied entry. It is not persisted, because it can be read from the Raft log.
     applied_term: u64,
-    /// How far the latest applied index has got on its way to the peer FSM. The index is first only in
-    /// memory, then added to a write batch, and finally reported to the peer FSM.
-    stage: Stage,
+    /// Whether `apply_state` has changed since it was last added to a write batch.
+    is_unsaved: bool,
+    /// Whether `apply_state` has changed since it was last reported to the peer FSM.
+    is_unreported: bool,
+    /// Whether the peer is being destroyed or halted. The apply FSM then sends it no further progress reports.
+    is_destroyed: bool,
     /// The Raft term that the peer had when it last passed committed entries to this apply FSM.
     term: u64,
 
@@ -53,33 +56,6 @@ pub struct Apply {
     is_urgent: bool,
 }
 
-/// The progress of the latest applied index: it is first added to a write batch, and then reported to the
-/// peer FSM.
-///
-/// ```text
-///              set_applied                 put_apply_state
-///   Reported ──────────────► Applied ───────────────────────► Put
-///      ▲                        ▲          set_applied         │
-///      │                        └──────────────────────────────┤
-///      └───────────────────────────────────────────────────────┘
-///                               take_report
-///
-///   any of them ── end ──► Destroyed
-/// ```
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
-    /// The apply FSM has nothing left to report: it has already sent its latest applied index to the peer
-    /// FSM.
-    Reported,
-    /// Entries were applied, but the new apply state is not in a write batch yet.
-    Applied,
-    /// The apply FSM is waiting for a write batch to be written to the engine. The batch contains its new
-    /// applied index. After the write, the apply FSM reports that index to the peer FSM.
-    Put,
-    /// The peer is being destroyed or halted, and the apply FSM sends it no further progress reports.
-    Destroyed,
-}
-
 impl Apply {
     /// Creates the state of an apply FSM. `registration` holds the starting values that the peer supplies:
     /// its id, region and term, and how far it has applied its log.
@@ -91,7 +67,9 @@ impl Apply {
             peer_id,
             apply_state,
             applied_term,
-            stage: Stage::Reported,
+            is_unsaved: false,
+            is_unreported: false,
+            is_destroyed: false,
             term,
             proposals: PendingProposals::default(),
             results: Vec::new(),
@@ -198,7 +176,7 @@ impl Apply {
         self.is_urgent |= term != self.applied_term;
         self.apply_state.applied_index = index;
         self.applied_term = term;
-        self.stage = Stage::Applied;
+        (self.is_unsaved, self.is_unreported) = (true, true);
     }
 
     /// Records that the Raft log is compacted up to and including the entry `truncated`. This truncated state
@@ -231,17 +209,23 @@ impl Apply {
         self.written_bytes
     }
 
-    /// Adds the current apply state to the pending write batch, if it has changed. This must precede every
-    /// write of the batch. Otherwise data would be stored without its applied index, and a restart would
-    /// apply the same entries again.
+    /// Makes the round's batch record how far this region has applied its log. The key is
+    /// [`keys::apply_state_key`], in the column family `Cf::Raft`.
+    ///
+    /// After a power failure, kvdb must have the changes of exactly the entries up to its applied index.
+    /// Otherwise the restart would skip entries, or apply them again.
+    ///
+    /// An apply FSM that has applied nothing since the last call adds nothing. From part 2C on, the peer FSM may
+    /// meanwhile have stored the newer apply state of a snapshot.
     pub fn put_apply_state(&mut self, ctx: &mut ApplyContext) {
-        if self.stage == Stage::Applied {
+        if std::mem::take(&mut self.is_unsaved) {
             ctx.batch.put_msg(Cf::Raft, keys::apply_state_key(self.region_id()), &self.apply_state);
-            self.stage = Stage::Put;
         }
     }
 
-    /// Writes the batch with the current apply state, so that reads from the engine see all applied entries.
+    /// Writes the round's batch before the round ends, so that reads from the engine see all applied entries.
+    ///
+    /// A power failure right afterwards must not leave their changes without their applied index.
     pub fn flush(&mut self, ctx: &mut ApplyContext) {
         self.put_apply_state(ctx);
         ctx.write();
@@ -261,13 +245,11 @@ impl Apply {
     }
 
     /// Builds the message that tells the peer FSM the new applied index and the results of admin commands,
-    /// and marks them as reported. Returns `None` if no new apply state has been added to a write batch since
-    /// the last such message.
+    /// and marks them as reported. Returns `None` if no entry has been applied since the last such message.
     fn take_report(&mut self) -> Option<ApplyRes> {
-        if self.stage != Stage::Put {
+        if !std::mem::take(&mut self.is_unreported) {
             return None;
         }
-        self.stage = Stage::Reported;
         Some(ApplyRes::Applied {
             apply_state: self.apply_state,
             applied_term: self.applied_term,
@@ -279,13 +261,13 @@ impl Apply {
     /// Stops the apply FSM. The peer FSM receives a last progress report, followed by `ApplyRes::Destroyed`.
     pub fn end(&mut self, ctx: &mut ApplyContext) {
         self.finish_round(ctx);
-        self.stage = Stage::Destroyed;
+        self.is_destroyed = true;
         ctx.report(self.region_id(), ApplyRes::Destroyed, true);
     }
 
     /// Returns whether the apply FSM has been stopped by [`Apply::end`].
     pub fn is_destroyed(&self) -> bool {
-        self.stage == Stage::Destroyed
+        self.is_destroyed
     }
 }
 
@@ -296,13 +278,15 @@ pub struct ApplyContext {
     /// The pending writes to kvdb, for all regions that are applied together: user data, apply states and
     /// region states.
     pub(super) batch: WriteBatch,
-    /// Whether the pending writes to kvdb must be fsynced, because they change a region's metadata. The fsync
-    /// happens before clients get their responses, and before peer FSMs learn the new applied indexes.
+    /// Whether the pending writes to kvdb must be fsynced, because they change a region's metadata. A split
+    /// creates peers that must not forget their votes and entries, and a removed peer must not return after a
+    /// crash.
     pub(super) must_sync: bool,
     /// The size in bytes of the changes to user data that are not attributed to a region yet.
     user_bytes: u64,
     /// The number of operations at the start of `batch` that have been added to `user_bytes`.
     counted_ops: usize,
+    /// The responses that wait for `batch` to be written.
     pending_responses: Vec<(Callback, CmdResult)>,
     reports: Vec<Report>,
 }
@@ -359,39 +343,49 @@ impl ApplyContext {
         self.counted_ops = ops.len();
     }
 
-    /// Writes the batch to kvdb, then delivers the queued responses, then sends the queued reports to the
-    /// peers.
+    /// Writes the batch to kvdb in one atomic write, and gives each queued response to its callback.
     ///
-    /// Most batches are not fsynced. A region's data and its apply state are in the same batch, so a crash
-    /// loses both or neither. Lost entries are applied again from the Raft log: it is fsynced before its
-    /// entries are applied, and entries are deleted only after kvdb has been fsynced. So an acknowledged
-    /// write survives a crash.
+    /// Afterwards the batch and the queue are empty. A client that has its response can read its write from
+    /// kvdb. An empty batch is not written.
     ///
-    /// A batch with a split or a membership change is fsynced. It creates peers that must not forget their
-    /// votes and entries, or removes peers that must not return after a crash.
+    /// The batch needs no fsync, because a restart applies lost entries again from the Raft log. The exception is
+    /// a batch for which `must_sync` is set: it is durable before any response, and the flag is then cleared.
+    ///
+    /// # Errors
+    /// The write or the fsync has failed. No callback has been called, and the caller stops the store.
+    fn write_and_respond(&mut self) -> engine::Result<()> {
+        let (batch, kvdb) = (std::mem::take(&mut self.batch), &self.store.engines.kv);
+        let must_sync = std::mem::take(&mut self.must_sync);
+        if !batch.is_empty() {
+            kvdb.write(batch)?;
+            if must_sync {
+                kvdb.sync()?;
+            }
+        }
+        for (callback, result) in self.pending_responses.drain(..) {
+            callback.invoke(result);
+        }
+        Ok(())
+    }
+
+    /// Writes the batch to kvdb, delivers the queued responses, and sends the queued reports to the peers.
     ///
     /// If the write fails, the store stops, and no response or report is delivered. A store that has already
     /// stopped writes nothing, because the batch may hold a partly applied entry.
     pub fn write(&mut self) {
         self.count_new_ops();
         self.counted_ops = 0;
-        let batch = std::mem::take(&mut self.batch);
-        self.store.disk.on_written(batch.bytes() as u64);
-        let must_sync = std::mem::take(&mut self.must_sync);
-        let kvdb = &self.store.engines.kv;
-        if !batch.is_empty()
-            && !self.store.fatal.is_stopped()
-            && let Err(error) = kvdb.write(batch).and_then(|()| if must_sync { kvdb.sync() } else { Ok(()) })
+        self.store.disk.on_written(self.batch.bytes() as u64);
+        if !self.store.fatal.is_stopped()
+            && let Err(error) = self.write_and_respond()
         {
             self.store.fatal.stop(format!("cannot write the applied entries to kvdb: {error}"));
         }
         if self.store.fatal.is_stopped() {
+            self.batch = WriteBatch::new();
             self.pending_responses.clear();
             self.reports.clear();
             return;
-        }
-        for (callback, result) in self.pending_responses.drain(..) {
-            callback.invoke(result);
         }
         let mailboxes = &self.store.mailboxes;
         for Report { region_id, message, is_urgent } in self.reports.drain(..) {

@@ -39,8 +39,8 @@
 //!  3  Peer::propose_raft_command      checks it and proposes it to Raft              raft poller, leader
 //!  4  Peer::send_proposals            sends its callback to the ApplyFsm
 //!  5  Peer::handle_raft_ready_append  adds its entry to the round's write batch
-//!  6  Peer::send_ahead                sends it to the followers, which do 5 and 7
-//!  7  RaftPoller::end                 writes and fsyncs once for the whole round
+//!  6  end_round                       writes and fsyncs once for the whole round
+//!  7  Peer::send_messages             sends it to the followers, which do 5 and 6
 //!  8  Peer::post_raft_ready           sends it to the ApplyFsm once it is committed
 //!  9  Apply::apply_entry              rechecks epoch and range, adds it to a batch   apply poller
 //! 10  ApplyContext::write             writes data and applied index atomically
@@ -48,11 +48,13 @@
 //! 12  Peer::on_apply_res              reports the applied index to Raft              raft poller
 //! ```
 //!
+//! A leader may do 7 before 6, so that all disks work at the same time.
+//!
 //! # Files
 //!
 //! | file | content |
 //! |---|---|
-//! | `peer_msg_handler.rs` | the dispatch of a peer's messages and commands: start here |
+//! | `peer_msg_handler.rs` | the loop of a peer, and the dispatch of its messages: start here |
 //! | `command.rs`, `peer_message.rs` | requests and Raft messages, validated once when they enter the store |
 //! | `msg.rs`, `task.rs` | the messages between FSMs, and the tasks of background workers |
 //! | `context.rs`, `router.rs` | the store's dependencies (engines, network, clock, workers), and message routing |

@@ -32,7 +32,7 @@ use std::sync::Arc;
 
 use proto::metapb;
 use proto::raft_serverpb::RaftMessage;
-use raft::{RawNode, Role};
+use raft::{RawNode, Role, SoftState};
 
 use self::apply_progress::ApplyProgress;
 use self::catching_up::CatchingUp;
@@ -73,7 +73,7 @@ const INFLIGHT_LOST_AFTER: u32 = 10;
 /// restart. Each field's type keeps its own invariants, and [`Peer::check`] asserts two that span fields:
 /// 1. `truncated ≤ applied ≤ sent to the apply FSM ≤ committed`, unless a snapshot is waiting or being
 ///    installed.
-/// 2. While the storage is installing a snapshot, the [`ReadyState`] is *Installing*.
+/// 2. While the storage is installing a snapshot, [`ReadyState::is_installing`] says so.
 pub struct Peer {
     // ---- identity: constant, except for the role (learner or voter) ----
     region_id: RegionId,
@@ -84,6 +84,8 @@ pub struct Peer {
     // ---- Raft ----
     /// The Raft node, which owns the peer's storage.
     pub(super) raft_group: RawNode<PeerStorage>,
+    /// The role and the leader that the rest of the store knows of.
+    pub(super) soft_state: SoftState,
     /// A cache that says on which store each recent sender of a message lives. This peer uses it to address
     /// its responses.
     pub(super) peer_cache: PeerCache,
@@ -177,6 +179,7 @@ impl Peer {
             peer,
             tag,
             raft_group,
+            soft_state: SoftState { leader_id: raft::NONE, role: Role::Follower },
             peer_cache: PeerCache::default(),
             mate_disks: PeerDiskUsages::default(),
             silences: DownPeers::default(),
@@ -394,24 +397,24 @@ impl Peer {
             debug_assert!(
                 store.applied_index() <= sent,
                 "invariant 1 of Peer is violated: {} has applied entries that it never sent to the apply FSM; \
-                 `apply_committed` must record the entries that it sends, and `post_raft_ready` must call \
-                 `on_snapshot_accepted` for every snapshot",
+                 `apply_committed` must record the entries that it sends, and `on_snapshot_accepted` must be \
+                 called for every snapshot",
                 self.tag
             );
             let commit = self.raft_group.commit_index();
             debug_assert!(
                 sent <= commit,
                 "invariant 1 of Peer is violated: {} sent entries up to index {sent} to the apply FSM, but \
-                 the commit index is only {commit}; `post_raft_ready` must pass on only the committed entries",
+                 the commit index is only {commit}; only committed entries may be passed on",
                 self.tag
             );
         }
         let is_installing = self.work.is_installing();
         debug_assert!(
             is_installing || !store.is_applying_snapshot(),
-            "invariant 2 of Peer is violated: the storage of {} is installing a snapshot, but the peer's \
-             ReadyState is {:?} instead of Installing; `post_raft_ready` must hold back a Ready with a \
-             snapshot",
+            "invariant 2 of Peer is violated: the storage of {} is installing a snapshot, but \
+             `ReadyState::is_installing` is false for {:?}; the rest of a Ready with a snapshot must wait for \
+             the installation",
             self.tag,
             self.work
         );

@@ -1,26 +1,123 @@
-//! Dispatches the messages and commands of a peer. Start reading the raftstore here.
+//! The loop of a peer, and the dispatch of its messages. Start reading the raftstore here.
 //!
-//! Each time a peer has messages, a raft poller calls three functions. A put passes through all of them:
+//! A raft poller runs the loop for a batch of peers at a time, so that they share one fsync. In each *round*:
 //!
-//! | function | what it does for a put |
-//! |---|---|
-//! | [`PeerFsm::on_msg`], for each message | proposes it to Raft |
-//! | [`PeerFsm::collect_ready`] | adds its log entry to the poller's write batch, and sends it to the followers |
-//! | [`PeerFsm::post_ready`], once the batch is durable | passes it to the apply FSM, in the round in which it is committed |
+//! 1. Each peer handles its messages ([`PeerFsm::on_msg`]), and adds the writes of its `Ready` to the round's
+//!    batches ([`PeerFsm::collect_ready`]).
+//! 2. The poller writes the batches, and syncs ([`end_round`]).
+//! 3. Each peer sends its messages, and passes its committed entries to the apply FSM
+//!    ([`PeerFsm::post_ready`]).
 //!
-//! The handlers that these functions call are in [`super::operation`].
+//! The loop comes first in this file. The methods of [`PeerFsm`] surround it with leases, probes, hibernation and
+//! reports, whose handlers are in [`super::operation`].
 
 use proto::eraftpb::MessageType;
-use raft::LogId;
+use raft::{LogId, ReadState};
 
 use super::command::{AdminCommand, CommandBody};
 use super::context::StoreContext;
+use super::error::Result;
 use super::fsm::peer::PeerFsm;
-use super::msg::{ApplyRes, CasualMsg, PeerMsg, RaftCommand};
+use super::msg::{ApplyRes, Callback, CasualMsg, PeerMsg, Proposal, RaftCommand};
 use super::peer::Peer;
 use super::peer_message::{PeerContent, PeerMessage};
 use super::peer_storage::RoundWrites;
+use super::work::{Held, Writing};
 use crate::config::ReadMode;
+
+impl Peer {
+    /// Proposes `data`, a command that has passed its checks, as a log entry.
+    ///
+    /// Afterwards `callback` is in `self.apply_proposals`, with the index and term of exactly that entry. If
+    /// Raft rejects the proposal, `callback` has its error instead ([`Peer::proposal_refused`]), and the other
+    /// proposals are unaffected.
+    pub(super) fn propose_entry(&mut self, data: Vec<u8>, callback: Callback) {
+        if let Err(error) = self.raft_group.propose(data) {
+            let rejection = self.proposal_refused(error);
+            return self.refuse(callback, &rejection);
+        }
+        // The new entry is now the last one. Its term will show whether another leader has overwritten it.
+        let (index, term) = (self.raft_group.last_index(), self.raft_group.term());
+        self.apply_proposals.push(Proposal { index, term, callback });
+    }
+
+    /// Does the part of a `Ready` that comes before the fsync.
+    ///
+    /// If Raft has work, `writes` afterwards hold everything that this peer must persist for it, and `self.work`
+    /// holds what the peer needs to finish it. Nothing has taken effect that a power failure before the fsync
+    /// would make false: no entry is applied, and no message that depends on `writes` is sent.
+    ///
+    /// From part 2C on, a snapshot is saved only while the apply FSM is idle ([`Peer::is_apply_idle`]). An entry
+    /// that was applied later would overwrite the snapshot's applied index. While a snapshot waits for that, or
+    /// is being installed, the peer begins no other `Ready`.
+    ///
+    /// # Errors
+    /// The state cannot be saved. The caller then stops the store.
+    pub(super) fn begin_ready(&mut self, ctx: &StoreContext, writes: &mut RoundWrites) -> Result<()> {
+        let Some(ready) = self.take_ready() else { return Ok(()) };
+        let invoke = self.mut_store().save_ready_state(&ready, writes)?;
+        self.work.begin(Writing { ready, invoke });
+        // A leader's appends need not wait for its own fsync.
+        self.send_ahead(ctx);
+        Ok(())
+    }
+}
+
+/// Makes the `writes` of a round durable, and lets each of its `peers` go on ([`PeerFsm::post_ready`]).
+///
+/// A peer goes on only when a power failure can no longer undo a write that asked for an fsync. Otherwise it
+/// would send a vote or an acknowledgement that it may forget. A round does not write an empty batch, and syncs
+/// raftdb at most once.
+///
+/// From part 2C on, `writes.kv` may hold the states of a snapshot, for which `writes.raft` deletes the old log.
+/// After a power failure at any moment, a peer must have its old log or those states.
+///
+/// # Errors
+/// A write or an fsync has failed. No peer has gone on, and the caller stops the store.
+pub fn end_round(ctx: &StoreContext, writes: RoundWrites, peers: &mut [Box<PeerFsm>]) -> Result<()> {
+    // The states of a snapshot must be durable before the old log is deleted.
+    if !writes.kv.is_empty() {
+        ctx.engines.kv.write(writes.kv)?;
+        ctx.engines.kv.sync()?;
+        ctx.observer.on_fail_point("raft_between_save");
+    }
+    if !writes.raft.is_empty() {
+        ctx.engines.raft.write(writes.raft)?;
+    }
+    if writes.sync_raft {
+        ctx.engines.raft.sync()?;
+    }
+    for peer in peers {
+        peer.post_ready(ctx);
+    }
+    Ok(())
+}
+
+impl Peer {
+    /// Does the part of a `Ready` that comes after the fsync. Returns its `read_states`, which the caller
+    /// serves, or `None` if the peer has begun no `Ready` in this round.
+    ///
+    /// Afterwards the peer's storage and Raft both treat the `Ready` as persisted. Its messages have reached the
+    /// transport, and its committed entries the apply FSM, each once. Those entries do not count as applied yet.
+    ///
+    /// From part 2C on, the messages and committed entries of a `Ready` with a snapshot wait in `self.work`
+    /// until its data is installed. The installation would wipe out an entry that was applied earlier.
+    pub(super) fn finish_ready(&mut self, ctx: &StoreContext) -> Option<Vec<ReadState>> {
+        let Writing { mut ready, invoke } = self.work.finish()?;
+        let messages = std::mem::take(&mut ready.messages);
+        let committed = std::mem::take(&mut ready.committed_entries);
+        let read_states = std::mem::take(&mut ready.read_states);
+        let snapshot = self.mut_store().post_ready(invoke);
+        if snapshot.is_some() {
+            self.work.hold(Held { messages, committed });
+        } else {
+            self.send_messages(ctx, messages);
+            self.apply_committed(ctx, committed);
+        }
+        self.raft_group.advance(ready);
+        Some(read_states)
+    }
+}
 
 /// The total size in bytes of unapplied entries at which the peer asks the apply FSM to report its applied
 /// index immediately. Raft stops returning committed entries while too many earlier ones are not known to be
@@ -46,8 +143,8 @@ impl PeerFsm {
         }
     }
 
-    /// Adds the writes of the peer's `Ready` to `writes`, and sends the Raft messages that do not depend on
-    /// those writes. Called each time the peer has been polled and has handled its messages.
+    /// Adds the writes of the peer's `Ready` to `writes`. Called each time the peer has been polled and has
+    /// handled its messages.
     pub fn collect_ready(&mut self, ctx: &StoreContext, writes: &mut RoundWrites) {
         let peer = &mut self.peer;
         advance_probes(peer, ctx);
@@ -57,22 +154,23 @@ impl PeerFsm {
         advance_reads(peer, ctx);
         // The callbacks must reach the apply FSM before the entries that this round may commit.
         peer.send_proposals(ctx);
+        self.had_ready = !peer.has_incoming_snapshot() && peer.raft_group.has_ready();
         peer.handle_raft_ready_append(ctx, writes);
-        if peer.can_read_log(ctx) {
-            peer.send_ahead(ctx);
+        if peer.can_read_log(ctx) && peer.work.is_postponed() {
+            peer.handed.want_report();
         }
     }
 
-    /// Sends the remaining messages of the peer's `Ready`, and passes its committed entries to the apply FSM.
-    /// Called once the writes of that `Ready` are durable.
+    /// Finishes the peer's `Ready` and its round. Called for each peer of a round, once the round's writes are
+    /// durable.
     pub fn post_ready(&mut self, ctx: &StoreContext) {
+        ctx.observer.on_fail_point("raft_after_save");
         let peer = &mut self.peer;
         if peer.finish_destroy(ctx) {
             return;
         }
-        let has_written = peer.work.writing_mut().is_some();
         peer.post_raft_ready(ctx);
-        if has_written {
+        if self.had_ready {
             schedule_backlog(peer, ctx);
         }
         finish_round(peer, ctx);

@@ -5,8 +5,8 @@ use raft::Ready;
 
 use crate::raftstore::peer_storage::InvokeContext;
 
-/// Tracks how far a peer has got with its current `Ready`, the batch of work that Raft hands out. The peer
-/// takes the next `Ready` only when this one is done.
+/// The work that a peer has taken from Raft and not finished yet. The peer takes its next `Ready` only when there
+/// is none.
 ///
 /// - `Idle`: no `Ready` is in progress. `begin` starts one, and leads to `Writing`.
 /// - `Postponed`: the `Ready` has a snapshot, and must wait until the apply FSM is idle. `take_postponed`
@@ -15,7 +15,9 @@ use crate::raftstore::peer_storage::InvokeContext;
 ///   a snapshot, `hold` then leads to `Installing`.
 /// - `Installing`: the snapshot is being installed. `take_held` returns to `Idle`.
 #[derive(Debug, Default)]
-pub struct ReadyState(State);
+pub struct ReadyState {
+    state: State,
+}
 
 #[derive(Debug, Default)]
 #[expect(
@@ -55,11 +57,13 @@ pub struct Held {
 }
 
 impl ReadyState {
-    /// Returns the state of a starting peer. `is_installing` means that it resumes a snapshot installation
-    /// that a crash interrupted. The crash has lost the messages and committed entries that waited for the
-    /// installation, which is harmless: Raft tolerates lost messages, and the entries are still in the log.
+    /// Returns the state of a starting peer, which has no `Ready` in progress.
+    ///
+    /// `is_installing` is set only from part 2C on. The peer then resumes the installation of a snapshot that a
+    /// crash interrupted. The messages and committed entries that waited for it are lost, which is harmless:
+    /// Raft tolerates lost messages, and the entries are still in the log.
     pub fn at_start(is_installing: bool) -> ReadyState {
-        ReadyState(if is_installing { State::Installing(Held::default()) } else { State::Idle })
+        ReadyState { state: if is_installing { State::Installing(Held::default()) } else { State::Idle } }
     }
 
     /// Stores a `Ready` whose writes have been added to the pending write batches. Panics if another `Ready`
@@ -70,10 +74,10 @@ impl ReadyState {
 
     /// Takes the `Ready` that [`ReadyState::begin`] stored, if there is one, once its writes are durable.
     pub fn finish(&mut self) -> Option<Writing> {
-        match std::mem::take(&mut self.0) {
+        match std::mem::take(&mut self.state) {
             State::Writing(writing) => Some(writing),
             other => {
-                self.0 = other;
+                self.state = other;
                 None
             }
         }
@@ -82,7 +86,7 @@ impl ReadyState {
     /// Returns the `Ready` whose writes are in the pending write batches and are not durable yet, if there is
     /// one.
     pub fn writing_mut(&mut self) -> Option<&mut Writing> {
-        match &mut self.0 {
+        match &mut self.state {
             State::Writing(writing) => Some(writing),
             State::Idle | State::Postponed(_) | State::Installing(_) => None,
         }
@@ -95,10 +99,10 @@ impl ReadyState {
 
     /// Takes the `Ready` that was waiting for the apply FSM to become idle, if there is one.
     pub fn take_postponed(&mut self) -> Option<Ready> {
-        match std::mem::take(&mut self.0) {
+        match std::mem::take(&mut self.state) {
             State::Postponed(ready) => Some(ready),
             other => {
-                self.0 = other;
+                self.state = other;
                 None
             }
         }
@@ -112,7 +116,7 @@ impl ReadyState {
     /// Takes the deferred messages and committed entries after the snapshot is installed. Panics if no
     /// snapshot was being installed.
     pub fn take_held(&mut self) -> Held {
-        match std::mem::take(&mut self.0) {
+        match std::mem::take(&mut self.state) {
             State::Installing(held) => held,
             other => panic!(
                 "expected a snapshot installation in progress, but the ready state is {other:?}; \
@@ -121,26 +125,28 @@ impl ReadyState {
         }
     }
 
-    /// Returns whether a `Ready` with a snapshot is waiting for the apply FSM to become idle.
+    /// Returns whether a snapshot is waiting for the apply FSM to become idle. The peer does not tick meanwhile,
+    /// and is polled again when the apply FSM has made progress.
     pub fn is_postponed(&self) -> bool {
-        matches!(self.0, State::Postponed(_))
+        matches!(self.state, State::Postponed(_))
     }
 
-    /// Returns whether a snapshot is being installed.
+    /// Returns whether a snapshot is being installed. That begins when its `Ready` is durable, and ends when the
+    /// peer resumes in `on_snapshot_applied`.
     pub fn is_installing(&self) -> bool {
-        matches!(self.0, State::Installing(_))
+        matches!(self.state, State::Installing(_))
     }
 
     fn leave_idle(&mut self, next: State) {
         assert!(
-            matches!(self.0, State::Idle),
+            matches!(self.state, State::Idle),
             "a peer must finish one Ready before it takes the next: its ReadyState cannot become {:?}, \
              because the current state is {:?} instead of Idle; `post_raft_ready` must finish the Ready that \
              `handle_raft_ready_append` has begun",
             next,
-            self.0
+            self.state
         );
-        self.0 = next;
+        self.state = next;
     }
 }
 

@@ -81,7 +81,7 @@ pub struct Part {
 }
 
 /// A function whose body the student writes.
-#[derive(Clone, Debug, Deserialize, Serialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Hole {
     /// Item path, as in `raft::election::Raft::campaign`.
@@ -91,6 +91,9 @@ pub struct Hole {
     pub handout: String,
     /// A placeholder body to use instead of `todo!`, for a function that the tests of earlier parts call.
     pub stub: Option<String>,
+    /// For a hole that only the open level has, the holes of the guided level whose requirements it must meet.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replaces: Vec<String>,
 }
 
 /// A helper of the reference solution that is removed from student trees.
@@ -135,6 +138,11 @@ impl Part {
 }
 
 impl Hole {
+    /// Returns whether this function must meet a requirement that the doc comment of the function `path` states.
+    pub fn implements(&self, path: &str) -> bool {
+        self.path == path || self.replaces.iter().any(|replaced| replaced == path)
+    }
+
     /// Returns the function's short name, preceded by its type if it has one, as in `Raft::campaign`.
     pub fn name(&self) -> &str {
         let modules = self.path.split("::").take_while(|name| !name.starts_with(char::is_uppercase));
@@ -278,8 +286,7 @@ mod tests {
     use super::*;
 
     fn part(id: &str, order: u32, holes: &[&str]) -> Part {
-        let holes =
-            holes.iter().map(|path| Hole { path: (*path).into(), handout: String::new(), stub: None });
+        let holes = holes.iter().map(|path| Hole { path: (*path).into(), ..Hole::default() });
         Part {
             id: id.into(),
             title: "title".into(),

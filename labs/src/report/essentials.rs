@@ -93,8 +93,9 @@ pub fn reading_list(cited: &str, handout: &str) -> String {
 /// Returns the reading list `references` with the paths of the book's pages, and the short names of the
 /// functions that students write in `course`.
 pub(super) fn for_display(references: &str, course: Option<&Course>) -> String {
-    let display = |reference: &str| match course.and_then(|course| course.hole(reference)) {
-        Some((_, hole)) => format!("the contract of {}", hole.name()),
+    let holes = || course.iter().flat_map(|course| &course.parts).flat_map(|part| &part.holes);
+    let display = |reference: &str| match holes().find(|hole| hole.implements(reference)) {
+        Some(hole) => format!("the contract of {}", hole.name()),
         None if reference.contains(".md") && !reference.contains(['/', ' ']) => {
             format!("docs/src/{reference}")
         }
@@ -111,7 +112,7 @@ fn functions<'a>(course: &'a Course, result: &TestResult, references: &str) -> V
     let parts = last.map_or(&[][..], |last| &course.parts[..=last]);
     let holes = || parts.iter().flat_map(|part| &part.holes);
     let is_cited = |hole: &&Hole| {
-        references.split(", ").any(|reference| reference == hole.path || reference == hole.name())
+        references.split(", ").any(|reference| hole.implements(reference) || reference == hole.name())
     };
     let mut names = Vec::from_iter(holes().filter(is_cited).map(Hole::name));
     for (page, anchor) in references.split(", ").filter_map(|reference| reference.split_once('#')) {

@@ -6,6 +6,7 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow};
+use course::manifest::Part;
 use course::seal;
 use course::tree::{Content, Files};
 
@@ -35,6 +36,8 @@ pub struct Assembly {
     /// Whether one of the student's changes, such as an edit to course-provided code, was undone for grading.
     /// The student's code may then no longer compile.
     pub may_break_build: bool,
+    /// The parts as the student's tree was handed out with them. An older tree may have other holes than `files`.
+    pub handed_out_parts: Vec<Part>,
 }
 
 impl Assembly {
@@ -57,7 +60,10 @@ impl Rules {
         }
         let assemble = || {
             let (notes, may_break_build) = others::ignored_file_notes(self, base, submitted);
-            let assembly = Assembly { files: self.files.clone(), own: Files::new(), notes, may_break_build };
+            let handed_out_parts =
+                manifests(base.files.iter().map(|(file, content)| (&**file, &*content.bytes))).collect();
+            let (files, own) = (self.files.clone(), Files::new());
+            let assembly = Assembly { files, own, notes, may_break_build, handed_out_parts };
             let (added_fields, code_to_scan) = Default::default();
             let is_open_level = self.mark().is_open_level();
             Assembler { rules: self, base, submitted, is_open_level, added_fields, code_to_scan, assembly }

@@ -10,6 +10,7 @@ use course::syntax::{Crates, is_rust};
 use course::tree::{self, MARK};
 use course::{edit, handout};
 use progress::Progress;
+use stamper::level::OpenLevel;
 use stamper::{CARGO_PARTS, CARGO_TESTS, Open, Stamper};
 
 use super::{matrix, planted, switchable, text};
@@ -21,11 +22,11 @@ use super::{matrix, planted, switchable, text};
 /// text is true and complete.
 pub fn check(root: &Path) -> Result<u8> {
     let progress = Progress::new("checking", 0);
-    let stamper = Stamper::new(root)?;
+    let (stamper, both_levels) = (Stamper::new(root)?, Stamper::new(root)?.with_holes_of_both_levels()?);
     progress.detail("the planted bugs and variants");
-    let mut problems = switchable::complaints(root, &stamper)?;
-    problems.extend(matrix::complaints(root, &stamper)?);
-    problems.extend(unlisted_files(root, &stamper)?);
+    let mut problems = switchable::complaints(root, &both_levels)?;
+    problems.extend(matrix::complaints(root, &both_levels)?);
+    problems.extend(unlisted_files(root, &both_levels)?);
     for part in &stamper.course().parts {
         progress.detail(format!("the student tree of part {}", part.id));
         problems.extend(round_trip(root, &stamper, &Open::From(part.id.clone()))?);
@@ -49,11 +50,11 @@ pub fn check(root: &Path) -> Result<u8> {
     Ok(u8::from(!problems.is_empty()))
 }
 
-/// Reports source files that `labs/parts` does not account for. Each file must either contain a function that
-/// students write, or be in a `restore` list, which makes the grader use the course's version. A submission
-/// could change any other file, and with it the code that the tests rely on.
+/// Reports source files that `labs/parts` does not account for. Each file must contain a function that
+/// students write, be listed as the caller of one, or be in a `restore` list, which makes the grader use the course's
+/// version. A submission could change any other file, and with it the code that the tests rely on.
 fn unlisted_files(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
-    let mut listed = BTreeSet::new();
+    let mut listed = BTreeSet::from_iter(OpenLevel::load(root)?.callers().cloned());
     for part in &stamper.course().parts {
         listed.extend(part.restore.iter().map(PathBuf::from));
         for hole in &part.holes {

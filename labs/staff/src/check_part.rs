@@ -14,7 +14,7 @@ use crate::{check, detection, matrix, variants};
 
 /// Checks the part `id`, and adds new planted bugs to the kill matrix. Returns the number of problems.
 pub fn check(root: &Path, id: &str) -> Result<usize> {
-    let stamper = Stamper::new(root)?;
+    let stamper = Stamper::new(root)?.with_holes_of_both_levels()?;
     let part = stamper.course().part(id)?;
     // Nothing can be built until all edits apply, so list everything that is out of date.
     let stale = switchable::complaints(root, &stamper)?;

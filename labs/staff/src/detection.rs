@@ -23,7 +23,7 @@ pub(crate) fn check_holes(root: &Path, scope: &Scope) -> Result<usize> {
 }
 
 fn check(root: &Path, scope: &Scope, kind: Kind) -> Result<usize> {
-    let stamper = Stamper::new(root)?;
+    let stamper = Stamper::new(root)?.with_holes_of_both_levels()?;
     let switchable = SwitchableBuild::open_for(root, &stamper, &scope.parts(stamper.course())?)?;
     let mut injections = Vec::from_iter(switchable.of(kind));
     injections.retain(|injection| scope.has_part(&injection.part) && scope.selects(&injection.id));

@@ -30,6 +30,9 @@ struct Core {
     /// Whether the solution is for the guided level.
     #[serde(default)]
     guided: bool,
+    /// Whether the solution is for an open tree without the level's exchanges, in which the store's loop is given.
+    #[serde(default)]
+    without_exchanges: bool,
 }
 
 /// Returns the names of the alternative solutions in `labs/cores`, sorted.
@@ -69,6 +72,7 @@ pub fn write_core_tree(root: &Path, name: &str, out: &Path) -> Result<(Stamper, 
         .with_context(|| format!("in {CORES}/{name}/{CORE_MANIFEST}"))?;
     let level = if core.guided { Level::Guided } else { Level::Open };
     let stamper = level.stamper(root)?.in_one_place("stamped");
+    let stamper = if core.without_exchanges { stamper.without_exchanges() } else { stamper };
     let mut parts: Vec<String> = stamper.course().parts.iter().map(|part| part.id.clone()).collect();
     if let Some(last) = parts.iter().rposition(|part| core.parts.contains(part)).filter(|_| core.stops) {
         parts.truncate(last + 1);

@@ -128,7 +128,7 @@ fn run(root: &Path, command: Command) -> Result<u8> {
         Command::Soak { suite, runs, test } => soak::soak(root, &suite, runs, test.as_deref()),
         Command::BenchEdit { part } => wait::measure(root, &part),
         Command::Zoo => {
-            let switchable = SwitchableBuild::open(root, &Stamper::new(root)?)?;
+            let switchable = SwitchableBuild::open(root, &Stamper::new(root)?.with_holes_of_both_levels()?)?;
             for injection in &switchable.injections {
                 println!(
                     "{:4}  {:8} {:7} {:42} {}",

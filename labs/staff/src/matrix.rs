@@ -126,7 +126,7 @@ impl SavedRows {
 /// `measure_reliability`, each bug that no unit test catches is also graded with 100 different base seeds, to
 /// measure how reliably it is caught.
 pub fn run(root: &Path, only: Option<&str>, measure_reliability: bool) -> Result<u8> {
-    let stamper = Stamper::new(root)?;
+    let stamper = Stamper::new(root)?.with_holes_of_both_levels()?;
     let switchable = SwitchableBuild::open(root, &stamper)?;
     let bugs: Vec<&Injection> =
         switchable.of(Kind::Bug).filter(|bug| only.is_none_or(|o| bug.id.contains(o))).collect();
@@ -144,7 +144,7 @@ pub fn run(root: &Path, only: Option<&str>, measure_reliability: bool) -> Result
 /// them into the file. Also removes the rows of bugs that no longer exist. `measure_reliability` and the exit status
 /// are as for [`run`].
 pub fn add_missing(root: &Path, changed_part: Option<&str>, measure_reliability: bool) -> Result<u8> {
-    let stamper = Stamper::new(root)?;
+    let stamper = Stamper::new(root)?.with_holes_of_both_levels()?;
     let mut lines = stored_lines(root)?;
     let all = switchable::injections(root, &stamper)?;
     changed_part.map(|id| stamper.course().part(id)).transpose()?;

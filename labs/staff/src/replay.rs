@@ -15,7 +15,7 @@ use crate::switchable::SwitchableBuild;
 
 /// Returns the number of parts that cannot be verified.
 pub(crate) fn check(root: &Path, scope: &Scope) -> Result<usize> {
-    let stamper = Stamper::new(root)?;
+    let stamper = Stamper::new(root)?.with_holes_of_both_levels()?;
     let parts = scope.parts(stamper.course())?;
     let switchable = SwitchableBuild::open_for(root, &stamper, &parts)?;
     let options = Options { judges: switchable.judges(), ..options_with_seeds(scope.seeds.unwrap_or(3)) };

@@ -29,7 +29,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(30);
 /// Takes planted bugs that, according to the kill matrix, a simulation catches. Shrinks the first failing run of each
 /// as a student's grading does, and returns the number of shrunk plans that the reference solution fails.
 pub(crate) fn check(root: &Path, scope: &Scope) -> Result<usize> {
-    let (stamper, seeds) = (Stamper::new(root)?, scope.seeds.unwrap_or(SEEDS));
+    let (stamper, seeds) = (Stamper::new(root)?.with_holes_of_both_levels()?, scope.seeds.unwrap_or(SEEDS));
     let parts = scope.parts(stamper.course())?;
     let switchable = SwitchableBuild::open_for(root, &stamper, &parts)?;
     let find_and_shrink = Options {

@@ -34,7 +34,7 @@ const SCRIPT: &str = r"
 
 /// Prints the problems, and returns their number.
 pub(crate) fn check(root: &Path, scope: &Scope) -> Result<usize> {
-    let stamper = Stamper::new(root)?;
+    let stamper = Stamper::new(root)?.with_holes_of_both_levels()?;
     let (course, parts) = (stamper.course(), scope.parts(stamper.course())?);
     let build = SwitchableBuild::open_for(root, &stamper, &parts)?;
     let unit_tests = Options { kinds: vec![TestKind::Unit], ..Options::bare() };

@@ -100,7 +100,7 @@ fn type_check(root: &Path, tree: &Path, arguments: &[&str], name: &str) -> Resul
 
 /// Grades the switchable build with the holes open from each part on.
 pub(crate) fn grade_checkpoints(root: &Path, scope: &Scope) -> Result<usize> {
-    let (stamper, mut problems) = (Stamper::new(root)?, 0);
+    let (stamper, mut problems) = (Stamper::new(root)?.with_holes_of_both_levels()?, 0);
     let parts = scope.parts(stamper.course())?;
     let switchable = SwitchableBuild::open_for(root, &stamper, &parts)?;
     for first in &parts {

@@ -34,7 +34,7 @@ enum Tests {
 
 /// Returns the number of gradings in which a variant has an unexpected result.
 pub(crate) fn check(root: &Path, scope: &Scope) -> Result<usize> {
-    let stamper = Stamper::new(root)?;
+    let stamper = Stamper::new(root)?.with_holes_of_both_levels()?;
     let parts = scope.parts(stamper.course())?;
     let switchable = SwitchableBuild::open_for(root, &stamper, &parts)?;
     let mut gradings = Vec::new();
@@ -190,7 +190,7 @@ mod tests {
     #[test]
     fn every_variant_gets_all_tests_of_a_part_that_runs_its_code() {
         let root = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
-        let stamper = Stamper::new(root).unwrap();
+        let stamper = Stamper::new(root).unwrap().with_holes_of_both_levels().unwrap();
         for variant in switchable::injections(root, &stamper)
             .unwrap()
             .iter()
@@ -205,7 +205,7 @@ mod tests {
     #[test]
     fn a_change_is_graded_in_its_own_part_and_in_the_later_parts_that_link_it() {
         let root = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
-        let stamper = Stamper::new(root).unwrap();
+        let stamper = Stamper::new(root).unwrap().with_holes_of_both_levels().unwrap();
         let injections = switchable::injections(root, &stamper).unwrap();
         let affected = |changed: &str| {
             let hole = injections

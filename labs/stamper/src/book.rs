@@ -14,7 +14,9 @@ impl Stamper {
     pub(super) fn warn_of_incomplete_pages(&self) -> Result<()> {
         let names = tree::names_of_course(&self.root, &self.settings.leave_out)?;
         for page in names.iter().filter(|file| is_page(file)) {
-            if let Err(error) = pages::refresh(&self.root, page, &self.read(page)?) {
+            if let Err(error) = pages::without_blocks(&self.read(page)?)
+                .and_then(|text| pages::insert_excerpts(&self.root, page, &text))
+            {
                 anstream::eprintln!("warning: {} is incomplete: {error:#}", page.display());
             }
         }
@@ -23,11 +25,14 @@ impl Stamper {
 
     /// Removes the passages of the other level, and the generated blocks, which describe the reference tree and
     /// may be stale.
-    pub(super) fn select_passages(&self, files: &mut Files) -> Result<()> {
+    pub(super) fn select_passages(&self, level: Option<&OpenLevel>, files: &mut Files) -> Result<()> {
         rewrite_pages(files, |page, text, _| {
             let part = self.course.parts.iter().find(|part| is_chapter(page, part));
-            let is_open = |level: &OpenLevel| part.is_none_or(|part| !level.guided.contains(&part.id));
-            passages::select(&pages::without_blocks(text)?, self.level.as_ref().is_some_and(is_open))
+            let is_open = |level: &OpenLevel| {
+                part.is_none_or(|part| !level.guided.contains(&part.id))
+                    && !level.guided_pages.iter().any(|name| page.ends_with(name))
+            };
+            passages::select(&pages::without_blocks(text)?, level.is_some_and(is_open))
         })
     }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
-use course::manifest::Part;
+use course::manifest::{Hole, Part};
 use course::syntax::Place;
 use course::tree::{self, Files};
 use course::{added_tests, config};
@@ -86,10 +86,32 @@ impl Stamper {
     /// A file holds a secret, or the tree cannot be generated.
     pub fn checked_files(&self, open: &Open) -> Result<Checked> {
         let draft = self.draft(open)?;
+        self.report_handed_out(open)?;
         let mut secrets = self.secrets(open, &draft.files)?;
         let (files, holes) = self.complete(open, draft)?;
         secrets.check(Path::new(""), &files)?;
         Ok(Checked { files, holes, secrets })
+    }
+
+    /// Prints the functions that a new tree would have as holes, but that stay handed out.
+    fn report_handed_out(&self, open: &Open) -> Result<()> {
+        let (mut course, unsolved) = (self.course.clone(), self.unsolved_parts(open)?);
+        let is_unsolved = |id: &str| unsolved.iter().any(|part| part.id == id);
+        self.level
+            .iter()
+            .for_each(|level| _ = level.for_tree(&mut course, &is_unsolved, &Default::default()));
+        for part in course.parts.iter().filter(|part| is_unsolved(&part.id)) {
+            let holes = part.holes.iter().filter(|hole| self.handed_out.functions.contains(&hole.path));
+            let names = Vec::from_iter(holes.map(Hole::name)).join(", ");
+            if !names.is_empty() {
+                anstream::println!(
+                    "Part {} keeps its holes, because students already have {names}. In a new course, they write \
+                     those too.",
+                    part.id
+                );
+            }
+        }
+        Ok(())
     }
 
     /// Returns the code that the students of the tree `files` must not get: the answer sheets, the hidden tests, and the

@@ -296,7 +296,7 @@ mod tests {
 
     #[test]
     fn a_hole_name_includes_the_owning_type() {
-        let hole = |path: &str| Hole { path: path.into(), handout: String::new(), stub: None };
+        let hole = |path: &str| Hole { path: path.into(), ..Hole::default() };
         assert_eq!(hole("raft::election::Raft::campaign").name(), "Raft::campaign");
         assert_eq!(hole("raft::quorum::vote_result").name(), "vote_result");
     }

@@ -19,6 +19,7 @@ pub mod command;
 mod dead_links;
 mod generated;
 mod guards;
+mod handed_out;
 pub mod holes;
 mod leaks;
 pub mod level;
@@ -44,6 +45,7 @@ use course::{added_tests, handout, seal};
 
 pub use cargo_tests::{CARGO_PARTS, CARGO_TESTS};
 pub use guards::Checked;
+use handed_out::HandedOut;
 pub use leaks::Secrets;
 use level::OpenLevel;
 use settings::Settings;
@@ -123,6 +125,10 @@ pub struct Stamper {
     version_suffix: Option<String>,
     /// The only files of the course that are copied. `None` allows all.
     tracked: Option<BTreeSet<PathBuf>>,
+    /// The code that the tree which is being updated already has.
+    handed_out: HandedOut,
+    /// Whether the open level has the holes of its exchanges.
+    has_exchanges: bool,
 }
 
 impl Stamper {
@@ -150,6 +156,8 @@ impl Stamper {
             is_sealed: false,
             version_suffix: None,
             tracked: None,
+            handed_out: HandedOut::default(),
+            has_exchanges: true,
         })
     }
 
@@ -175,6 +183,17 @@ impl Stamper {
     /// Selects the open level for the generated trees: students get only the interfaces and design the rest.
     pub fn open_level(mut self) -> Result<Stamper> {
         self.level = Some(OpenLevel::load(&self.root)?);
+        Ok(self)
+    }
+
+    /// Makes the open level hand out no function that students write at the guided level.
+    pub fn without_exchanges(self) -> Stamper {
+        Stamper { has_exchanges: false, ..self }
+    }
+
+    /// Adds the holes that only the open level has to [`Stamper::course`], for checks that cover both levels.
+    pub fn with_holes_of_both_levels(mut self) -> Result<Stamper> {
+        OpenLevel::load(&self.root)?.add_all_holes_to(&mut self.course);
         Ok(self)
     }
 
@@ -225,16 +244,24 @@ impl Stamper {
 
     /// Removes the solutions and the tests from the code of all parts.
     fn draft(&self, open: &Open) -> Result<Draft> {
-        let parts = self.unsolved_parts(open)?;
-        let is_open = |part: &Part| parts.iter().any(|open| open.id == part.id);
-        let solved: Vec<&Part> = self.course.parts.iter().filter(|part| !is_open(part)).collect();
+        let unsolved = self.unsolved_parts(open)?;
+        let is_unsolved = |id: &str| unsolved.iter().any(|part| part.id == id);
+        let mut course = self.course.clone();
+        let may_exchange = |id: &str| self.has_exchanges && is_unsolved(id);
+        let level =
+            self.level.as_ref().map(|level| level.for_tree(&mut course, &may_exchange, &self.handed_out));
+        let mut files = self.course_files()?;
+        for part in course.parts.iter_mut().filter(|part| is_unsolved(&part.id)) {
+            self.keep_handed_out(part, &mut files)?;
+        }
+        let (parts, solved): (Vec<&Part>, Vec<&Part>) =
+            course.parts.iter().partition(|part| is_unsolved(&part.id));
         let mut edits = self.edits(&parts)?;
         for part in solved.iter().filter(|part| self.is_sealed || self.is_skipped(part)) {
             for (file, edit) in self.seals(part)? {
                 edits.entry(file).or_default().push(edit);
             }
         }
-        let mut files = self.course_files()?;
         for (file, edits) in &edits {
             let content = files.get_mut(file).with_context(|| {
                 format!(
@@ -246,14 +273,14 @@ impl Stamper {
             let text = std::str::from_utf8(&content.bytes).with_context(|| format!("{}", file.display()))?;
             content.bytes = edit::apply_formatted(text, edits)?.into_bytes();
         }
-        self.select_passages(&mut files)?;
+        self.select_passages(level.as_ref(), &mut files)?;
         self.drop_modules(&parts, &mut files);
         drop_tests(&self.student_crates(), &mut files)?;
         let mut left_out = self.settings.leave_out.clone();
         let mut open: Vec<Part> = parts.iter().map(|part| (*part).clone()).collect();
-        if let Some(level) = &self.level {
+        if let Some(level) = &level {
             let before: Vec<PathBuf> = files.keys().cloned().collect();
-            open = level.apply(&self.course, &self.crates, &parts, &mut files)?;
+            open = level.apply(&course, &self.crates, &parts, &mut files)?;
             let removed = before.iter().filter(|file| !files.contains_key(*file));
             left_out.extend(removed.map(|file| file.display().to_string()));
         }
@@ -264,6 +291,15 @@ impl Stamper {
         }
         self.drop_given_tests(&mut files)?;
         Ok(Draft { files, solved: solved.into_iter().cloned().collect(), unsolved: open, left_out })
+    }
+
+    /// Removes the functions that were handed out from the holes and the helpers of `part`, and from its manifest.
+    fn keep_handed_out(&self, part: &mut Part, files: &mut tree::Files) -> Result<()> {
+        let (holes, is_handed_out) =
+            (part.holes.len(), |path: &String| self.handed_out.functions.contains(path));
+        part.holes.retain(|hole| !is_handed_out(&hole.path));
+        part.drops.retain(|helper| !is_handed_out(&helper.path));
+        if part.holes.len() < holes { level::write_manifest(part, "this tree", files) } else { Ok(()) }
     }
 
     /// Reduces `draft` to the assigned parts, and generates its other files. Returns the same as [`Stamper::files`].

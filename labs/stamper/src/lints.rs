@@ -52,6 +52,12 @@ pub fn allow_unused_parameters(text: &str) -> Result<String> {
     edit::apply(text, &functions.edits)
 }
 
+/// Returns whether `body`, with its braces, is that of a function which students have yet to write.
+pub fn is_unwritten(body: &str) -> bool {
+    let first_line = body.lines().nth(1).unwrap_or_default().trim();
+    first_line.starts_with("todo!(") || first_line.starts_with("// ") && first_line.ends_with(": yours")
+}
+
 struct UnwrittenFunctions<'a> {
     text: &'a str,
     edits: Vec<Edit>,
@@ -59,10 +65,8 @@ struct UnwrittenFunctions<'a> {
 
 impl UnwrittenFunctions<'_> {
     fn add(&mut self, signature: &syn::Signature, body: &syn::Block) {
-        let first_line = self.text[body.span().byte_range()].lines().nth(1).unwrap_or_default().trim();
-        let is_unwritten = first_line.starts_with("todo!(")
-            || first_line.starts_with("// ") && first_line.ends_with(": yours");
-        if is_unwritten && signature.inputs.iter().any(|input| matches!(input, syn::FnArg::Typed(_))) {
+        let has_parameters = signature.inputs.iter().any(|input| matches!(input, syn::FnArg::Typed(_)));
+        if has_parameters && is_unwritten(&self.text[body.span().byte_range()]) {
             let start = self.text[..signature.span().byte_range().start].rfind('\n').map_or(0, |at| at + 1);
             let indent = String::from_iter(self.text[start..].chars().take_while(|c| *c == ' '));
             self.edits.push(Edit { range: start..start, text: format!("{indent}{ALLOW_UNUSED}\n") });

@@ -1,8 +1,10 @@
 //! Selects the passages of a Markdown page that apply to one level.
 //!
 //! ```text
+//! <!-- open -->Only the open level has this text.<!-- /open -->
+//! <!-- guided: Only the guided level has this text, which a Markdown viewer hides. -->
 //! <!-- guided -->Only the guided level has this text.<!-- /guided -->
-//! <!-- open: Only the open level has this text. -->
+//! <!-- open: Only the open level has this text, which a Markdown viewer hides. -->
 //! | <!-- guided row -->Only the guided level | has this row of a table. |
 //! ```
 //!
@@ -11,8 +13,9 @@
 
 use anyhow::{Context, Result};
 
-const GUIDED: (&str, &str) = ("<!-- guided -->", "<!-- /guided -->");
-const OPEN: (&str, &str) = ("<!-- open:", "-->");
+/// The marks that start and end a passage of each level.
+const GUIDED: [(&str, &str); 2] = [("<!-- guided -->", "<!-- /guided -->"), ("<!-- guided:", "-->")];
+const OPEN: [(&str, &str); 2] = [("<!-- open -->", "<!-- /open -->"), ("<!-- open:", "-->")];
 const GUIDED_ROW: &str = "| <!-- guided row -->";
 
 /// Returns `page` as the open level has it if `is_open_level`, and otherwise as the guided level has it.
@@ -20,8 +23,10 @@ const GUIDED_ROW: &str = "| <!-- guided row -->";
 /// # Errors
 /// A passage has no closing mark.
 pub fn select(page: &str, is_open_level: bool) -> Result<String> {
-    let page = resolve(page, GUIDED, !is_open_level)?;
-    let page = resolve(&page, OPEN, is_open_level)?;
+    let mut page = page.to_owned();
+    for (marks, is_kept) in [(GUIDED, !is_open_level), (OPEN, is_open_level)] {
+        page = marks.into_iter().try_fold(page, |page, marks| resolve(&page, marks, is_kept))?;
+    }
     let select_row = |line: &str| match line.strip_prefix(GUIDED_ROW) {
         Some(cells) => (!is_open_level).then(|| format!("| {cells}")),
         None => Some(line.to_owned()),
@@ -98,6 +103,10 @@ mod tests {
         assert_eq!(
             select_at_both_levels("Call <!-- guided -->`ours`<!-- /guided --><!-- open: yours -->."),
             ["Call `ours`.", "Call yours."]
+        );
+        assert_eq!(
+            select_at_both_levels("It is <!-- open -->yours<!-- /open --><!-- guided: given -->.\n"),
+            ["It is given.\n", "It is yours.\n"]
         );
         assert_eq!(select_at_both_levels("Write `<!-- guided -->`."), ["Write `<!-- guided -->`."; 2]);
     }

@@ -8,6 +8,7 @@ use course::manifest::{Part, read_folder, suite_manifest};
 use course::tree::{self, Content, Files};
 use serde::Deserialize;
 
+use crate::handed_out::HandedOut;
 use crate::workspace::read;
 use crate::{Open, Stamper, pages};
 
@@ -37,10 +38,15 @@ impl Stamper {
         Ok(self)
     }
 
-    /// Keeps what the student tree in `folder` already has, so that an update cannot remove a student's work.
-    pub fn keeping(mut self, folder: &Path) -> Stamper {
+    /// Keeps what the student tree in `folder` already has, so that an update can neither remove a student's work
+    /// nor turn a function that was handed out into a hole.
+    ///
+    /// # Errors
+    /// The tree's handout is damaged.
+    pub fn keeping(mut self, folder: &Path) -> Result<Stamper> {
         self.unneeded.retain(|path| !folder.join(path).exists());
-        self
+        self.handed_out = HandedOut::read(folder, &self.student_crates())?;
+        Ok(self)
     }
 
     /// Returns the files and folders that no assigned part needs.

@@ -1,5 +1,5 @@
 //! The handlers that the polling threads run for each batch of FSMs: one for Raft, and one for applying
-//! entries. The writes of all `Ready`s in a batch are persisted here, together (group commit).
+//! entries.
 
 use std::sync::Arc;
 
@@ -9,10 +9,10 @@ use super::round::RoundBudget;
 use super::store::StoreFsm;
 use crate::batch::PollHandler;
 use crate::clock::Micros;
-use crate::engine;
 use crate::raftstore::apply::ApplyContext;
 use crate::raftstore::context::StoreContext;
 use crate::raftstore::msg::{ApplyMsg, PeerMsg, StoreMsg};
+use crate::raftstore::peer_msg_handler::end_round;
 use crate::raftstore::peer_storage::RoundWrites;
 
 /// The handler with which a polling thread runs peer FSMs and the store FSM. It collects the `Ready`s of a
@@ -29,42 +29,6 @@ impl RaftPoller {
     pub fn new(ctx: Arc<StoreContext>) -> RaftPoller {
         let budget = RoundBudget::new(ctx.config.raft_round_bytes_max);
         RaftPoller { ctx, writes: RoundWrites::default(), budget, round_started_at: Micros::default() }
-    }
-
-    /// Writes the changes that a batch of peers has collected to both databases, with an fsync where Raft
-    /// requires one.
-    ///
-    /// Step 1 writes and fsyncs kvdb, the database for data and region states. This is needed only if a peer
-    /// accepts a snapshot or is destroyed. In both cases, step 2 deletes the peer's old log.
-    ///
-    /// The order matters if the store crashes between the steps. kvdb then shows that a snapshot is being
-    /// installed, so the next start resumes the installation. In the opposite order, the peer could lose its
-    /// log without getting the snapshot.
-    ///
-    /// Step 2 writes raftdb, the database for Raft logs, in one atomic batch for all peers. It is fsynced if
-    /// any peer's term, vote or entries changed. A new commit index alone needs no fsync, because the leader
-    /// sends it again.
-    ///
-    /// Only after both steps do the peers send the messages that depend on these writes, or apply the new
-    /// entries.
-    fn write(&mut self) -> engine::Result<()> {
-        let RoundWrites { kv, raft, sync_raft } = std::mem::take(&mut self.writes);
-        let StoreContext { engines, observer, disk, .. } = &*self.ctx;
-        disk.on_written((kv.bytes() + raft.bytes()) as u64);
-        observer.on_fail_point("raft_before_save");
-        if !kv.is_empty() {
-            engines.kv.write(kv)?;
-            engines.kv.sync()?;
-            observer.on_fail_point("raft_between_save");
-        }
-        if !raft.is_empty() {
-            engines.raft.write(raft)?;
-        }
-        if sync_raft {
-            engines.raft.sync()?;
-        }
-        observer.on_fail_point("raft_after_save");
-        Ok(())
     }
 
     /// Measures how long this thread took to process its latest batch of peers and to persist their writes.
@@ -126,11 +90,11 @@ impl PollHandler<PeerFsm, StoreFsm> for RaftPoller {
         if self.ctx.fatal.is_stopped() {
             return;
         }
-        if let Err(error) = self.write() {
+        let writes = std::mem::take(&mut self.writes);
+        self.ctx.disk.on_written((writes.kv.bytes() + writes.raft.bytes()) as u64);
+        self.ctx.observer.on_fail_point("raft_before_save");
+        if let Err(error) = end_round(&self.ctx, writes, fsms) {
             return self.ctx.fatal.stop(format!("cannot persist Raft state and log entries: {error}"));
-        }
-        for fsm in &mut *fsms {
-            fsm.post_ready(&self.ctx);
         }
         self.check_busy(fsms.len());
     }

@@ -11,6 +11,8 @@ use crate::raftstore::peer::Peer;
 pub struct PeerFsm {
     /// The state of the peer, whose methods handle the messages.
     pub(in crate::raftstore) peer: Peer,
+    /// Whether Raft had work for the peer in the current round.
+    pub(in crate::raftstore) had_ready: bool,
 }
 
 impl Fsm for PeerFsm {
@@ -47,7 +49,7 @@ impl Fsm for PeerFsm {
 impl PeerFsm {
     /// Creates the FSM for `peer`.
     pub fn new(peer: Peer) -> PeerFsm {
-        PeerFsm { peer }
+        PeerFsm { peer, had_ready: false }
     }
 
     /// Returns the id of the peer's region.

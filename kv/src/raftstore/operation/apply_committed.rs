@@ -41,16 +41,29 @@ impl Apply {
     /// - A command is rejected if `Command::parse` or its execution returns an error, or if its epoch does
     ///   not match in the parts that `CommandBody::epoch_parts` names. `EpochNotMatch` carries the current
     ///   region. A rejected command changes only the applied index, and does so on every replica.
+    /// - The batch is written before a command that deletes a range, because that deletion reads the engine.
     /// - For a write or a get whose keys are all in the region, the epoch check is a convention.
     /// - The store stops (`ctx.store.fatal`) if the entry is not valid protobuf, or if the execution returns
     ///   `Error::Engine`.
     pub fn handle_committed_entries(&mut self, ctx: &mut ApplyContext, term: u64, entries: Vec<Entry>) {
         self.set_term(term);
-        for entry in entries {
+        // Only a membership change can remove this peer.
+        for entries in entries.split_inclusive(|entry| entry.entry_type() == EntryType::EntryConfChange) {
             if ctx.store.fatal.is_stopped() || self.is_removed() {
                 return;
             }
-            self.apply_entry(ctx, &entry);
+            self.apply_entries(ctx, entries);
+        }
+    }
+
+    /// Applies committed `entries`, each once and in order.
+    ///
+    /// Their changes share the round's batch, which is written when the round ends. To bound the memory, the batch
+    /// is also written once it has reached the option `apply_batch_bytes_max`. A power failure after any write
+    /// must leave exactly the changes of the entries up to the applied index.
+    fn apply_entries(&mut self, ctx: &mut ApplyContext, entries: &[Entry]) {
+        for entry in entries {
+            self.apply_entry(ctx, entry);
             if ctx.batch.bytes() >= ctx.store.config.apply_batch_bytes_max {
                 self.flush(ctx);
             }
@@ -77,10 +90,10 @@ impl Apply {
         }
     }
 
-    /// Decodes and executes an entry, and returns its result. `has_reader` says whether a callback waits for
-    /// that result.
+    /// Decodes an entry, checks its epoch, executes it, and returns its result. `has_reader` says whether a
+    /// callback waits for that result.
     fn exec_entry(&mut self, ctx: &mut ApplyContext, entry: &Entry, has_reader: bool) -> CmdResult {
-        if entry.data.is_empty() {
+        if entry.data.is_empty() || ctx.store.fatal.is_stopped() {
             return cmd_resp::new_response(Vec::new(), self.term()).into();
         }
         let request = match request_of(entry) {
@@ -119,7 +132,13 @@ impl Apply {
         let responses = match body {
             CommandBody::Read(reads) if has_reader => return self.exec_read(ctx, &reads, term),
             CommandBody::Read(_) => Vec::new(),
-            CommandBody::Write(writes) => self.exec_write(ctx, writes)?,
+            CommandBody::Write(writes) => {
+                if writes.iter().any(|write| write.is_range()) {
+                    // A range deletion must see the keys that earlier commands of this round have put.
+                    self.flush(ctx);
+                }
+                self.exec_write(ctx, writes)?
+            }
             CommandBody::Admin(admin) => {
                 let response = self.exec_admin(ctx, admin)?;
                 return Ok(cmd_resp::new_admin_response(response, self.term()).into());

@@ -51,13 +51,16 @@ pub struct LogExtent {
 /// options in `config`. Any of the other indexes may be below `first_index`.
 ///
 /// The log is *too large* if `applied_index` is at least `raft_log_gc_count_limit` past `first_index`, or if
-/// `bytes` is at least `raft_log_gc_bytes_limit`. A log that is not too large is compacted only if
-/// `replicated_index` is more than `raft_log_gc_threshold` past `first_index`.
+/// `bytes` is at least `raft_log_gc_bytes_limit`. Such a log must shrink, even if a follower lags. A shorter log
+/// should keep what the slowest peer needs. A region that gets no writes must stop compacting, although each
+/// compaction adds an entry.
 ///
-/// A compaction removes at least one entry, and as many as these rules allow:
+/// A compaction removes at least one entry. The entries from `last_free_index` on always stay. The log is thus
+/// never empty, and keeps what the apply FSM and the receiver of a snapshot need.
 ///
-/// - The entries from `last_free_index` on always stay. The log is thus never empty, and keeps what the apply
-///   FSM and the receiver of a snapshot need.
+/// Our policy removes as many entries as these rules allow:
+/// - A log that is not too large is compacted only if `replicated_index` is more than `raft_log_gc_threshold`
+///   past `first_index`.
 /// - The entries from `replicated_index` on stay for the slowest peer, except in the older half of a log that
 ///   is too large. The newer half starts midway between `first_index` and `applied_index`, rounded down.
 pub fn compact_index(log: &LogExtent, config: &RaftStoreConfig) -> Option<u64> {

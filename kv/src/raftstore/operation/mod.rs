@@ -9,7 +9,7 @@
 //! | get, and taking a view of the data | [`read`] |
 //! | status queries, which need no log entry | [`status`] |
 //! | receiving Raft messages | [`step`] |
-//! | processing a `Ready`: persist, send, apply | [`ready`] |
+//! | role changes, and passing on messages and committed entries | [`ready`] |
 //! | applying committed entries | [`apply_committed`] |
 //! | log compaction | [`compact_log`], [`idle_log`] |
 //! | generating, receiving and installing snapshots | [`snapshot`] |
@@ -42,6 +42,7 @@ pub mod live_quorum;
 pub mod live_target;
 pub mod propose;
 pub mod read;
+#[allow(unused_imports, reason = "students' solutions of the guided level use them")]
 pub mod ready;
 pub mod room;
 pub mod size;

@@ -94,13 +94,7 @@ impl Peer {
             let region_id = self.region_id();
             return self.refuse(callback, &Error::RaftEntryTooLarge { region_id, bytes });
         }
-        if let Err(error) = self.raft_group.propose(data) {
-            let rejection = self.proposal_refused(error);
-            return self.refuse(callback, &rejection);
-        }
-        // The new entry is now the last one. Its term will show whether another leader has overwritten it.
-        let (index, term) = (self.raft_group.last_index(), self.raft_group.term());
-        self.apply_proposals.push(Proposal { index, term, callback });
+        self.propose_entry(data, callback);
     }
 
     /// Proposes an admin command that the store itself has issued. No callback waits for its result.
@@ -115,7 +109,7 @@ impl Peer {
     }
 
     /// Converts Raft's error for a rejected proposal into the error for the client.
-    pub(super) fn proposal_refused(&self, error: raft::Error) -> Error {
+    pub fn proposal_refused(&self, error: raft::Error) -> Error {
         match error {
             // A leader transfer is in progress. Clients retry after `NotLeader`, but some give up after
             // `ServerIsBusy`.
@@ -141,7 +135,7 @@ impl Peer {
         if self.apply_proposals.is_empty() {
             return;
         }
-        let proposals = std::mem::take(&mut self.apply_proposals);
+        let proposals: Vec<Proposal> = std::mem::take(&mut self.apply_proposals);
         let sent = ctx.mailboxes.force_send_apply(self.region_id(), ApplyMsg::Proposals(proposals));
         if let Err(unsent) = sent
             && let ApplyMsg::Proposals(proposals) = unsent.into_inner()

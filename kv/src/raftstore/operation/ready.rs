@@ -1,19 +1,6 @@
-//! Processes a `Ready`: persists its state, sends its messages and applies its entries, in a crash-safe
-//! order.
-//!
-//! # Before the write
-//! [`Peer::handle_raft_ready_append`] adds the peer's writes to the batches that all peers of the round
-//! share. The poll handler ([`crate::raftstore::fsm::handler`]) then writes those batches. A leader may send
-//! its messages before that ([`Peer::send_ahead`]).
-//!
-//! # After the write
-//! [`Peer::post_raft_ready`] sends the messages, passes the committed entries to the apply FSM, and advances
-//! Raft.
-//!
-//! # With a snapshot
-//! A `Ready` with a snapshot waits until the apply FSM is idle, because no entry may be applied to data that
-//! is being replaced. After the write, its messages and entries wait until the snapshot's data is installed
-//! ([`super::snapshot`]). The peer takes no other `Ready` until then.
+//! What a peer does around the two halves of a `Ready`: it follows role changes, serves confirmed reads, and
+//! passes messages to the transport and entries to the apply FSM. [`crate::raftstore::peer_msg_handler`]
+//! describes the loop.
 
 use proto::eraftpb::{Entry, Message};
 use proto::raft_serverpb::RaftMessage;
@@ -31,24 +18,24 @@ impl Peer {
     /// Takes the next `Ready`, if one can be processed now (`take_ready`), and adds its writes to `writes`.
     /// The read lease, the leader's timers and the rest of the store follow any change of leader or role.
     ///
-    /// This function sends no messages and applies no entries. The `Ready` stays in progress until `writes`
-    /// are durable, and [`Peer::post_raft_ready`] finishes it.
+    /// This function applies no entries, and sends no messages that depend on `writes`. The `Ready` stays in
+    /// progress until they are durable, and [`Peer::post_raft_ready`] finishes it.
     ///
     /// Stops the store if the state cannot be saved, for example because the disk cannot be read.
     pub fn handle_raft_ready_append(&mut self, ctx: &StoreContext, writes: &mut RoundWrites) {
-        let Some(ready) = self.take_ready() else { return };
-        if let Some(soft_state) = &ready.soft_state {
-            self.on_role_changed(ctx, *soft_state);
+        let soft_state = SoftState { leader_id: self.leader_id(), role: self.raft_group.role() };
+        if soft_state != self.soft_state {
+            self.soft_state = soft_state;
+            self.on_role_changed(ctx, soft_state);
         }
-        match self.mut_store().save_ready_state(&ready, writes) {
-            Ok(invoke) => self.work.begin(Writing { ready, invoke }),
-            Err(error) => ctx.fatal.stop(format!("{} cannot persist its Raft state: {error}", self.tag())),
+        if let Err(error) = self.begin_ready(ctx, writes) {
+            ctx.fatal.stop(format!("{} cannot persist its Raft state: {error}", self.tag()));
         }
     }
 
     /// Returns the next `Ready`. Returns `None` if there is none, if a snapshot is being installed, or if the
     /// `Ready` has a snapshot that must wait for the apply FSM.
-    fn take_ready(&mut self) -> Option<Ready> {
+    pub(in crate::raftstore) fn take_ready(&mut self) -> Option<Ready> {
         if self.work.is_installing() {
             return None;
         }
@@ -60,7 +47,6 @@ impl Peer {
         if next.snapshot.is_some() && !self.is_apply_idle() {
             // Entries that are still being applied would modify the snapshot's data.
             self.work.postpone(next);
-            self.handed.want_report();
             return None;
         }
         Some(next)
@@ -107,18 +93,15 @@ impl Peer {
     /// [`Peer::on_snapshot_accepted`]. Its messages and committed entries must wait until the snapshot is
     /// installed, and the peer takes no other `Ready` until then. Snapshots arrive only from part 2C on.
     pub fn post_raft_ready(&mut self, ctx: &StoreContext) {
-        let Some(Writing { mut ready, invoke }) = self.work.finish() else { return };
-        let messages = std::mem::take(&mut ready.messages);
-        let committed = std::mem::take(&mut ready.committed_entries);
-        let read_states = std::mem::take(&mut ready.read_states);
-        if let Some(installing) = self.mut_store().post_ready(invoke) {
-            self.on_snapshot_accepted(ctx, installing);
-            self.work.hold(Held { messages, committed });
-        } else {
-            self.send_messages(ctx, messages);
-            self.apply_committed(ctx, committed);
+        let prev_region = self.region().clone();
+        let Some(read_states) = self.finish_ready(ctx) else { return };
+        if self.get_store().is_applying_snapshot() {
+            let region = self.region().clone();
+            self.on_snapshot_accepted(
+                ctx,
+                crate::raftstore::peer_storage::ApplySnapResult { prev_region, region },
+            );
         }
-        self.raft_group.advance(ready);
         self.on_read_states(ctx, read_states);
         if self.raft_group.has_ready() {
             // More entries were committed than fit into one `Ready`. The next round handles them.

@@ -12,7 +12,7 @@
 //! [`Peer::admit_snapshot`] checks that no other region on this store overlaps the snapshot's range.
 //!
 //! # Installing
-//! Raft returns the snapshot in a `Ready` ([`super::ready`]). Once the new states are written, the region
+//! Raft returns the snapshot in a `Ready`. Once the new states are written, the region
 //! worker replaces the data. The peer does no other work between [`Peer::on_snapshot_accepted`] and
 //! `Peer::on_snapshot_applied`.
 
@@ -160,6 +160,7 @@ impl Peer {
         if is_finished {
             self.incoming_snapshots.discard_to(self.get_store().applied_index());
             self.on_snapshot_applied(ctx);
+            self.wake(ctx);
         }
         is_finished
     }
@@ -170,7 +171,8 @@ impl Peer {
     /// and later entries are applied to its region and apply state.
     ///
     /// The installation only delays work. The messages and committed entries that waited for it are
-    /// delivered, and work that Raft has gathered meanwhile is done even if no further message or tick
+    /// delivered, and the peer can take its next `Ready`. The caller then has the peer polled again, for that
+    /// `Ready`. So the work that Raft has gathered meanwhile is done even if no further message or tick
     /// arrives.
     fn on_snapshot_applied(&mut self, ctx: &StoreContext) {
         self.raft_group.advance_apply(self.get_store().applied_index());
@@ -181,7 +183,6 @@ impl Peer {
         let held = self.work.take_held();
         self.send_messages(ctx, held.messages);
         self.apply_committed(ctx, held.committed);
-        self.wake(ctx);
     }
 
     /// Returns the state from which this peer's apply FSM must start.

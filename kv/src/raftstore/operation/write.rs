@@ -24,18 +24,13 @@ use crate::raftstore::meta::region::end_bound;
 
 impl Apply {
     /// Adds all `writes` of a command to the round's batch, in order, and returns a response of the matching
-    /// type for each. If any of them fails, none is added. A range deletion also removes the keys that
-    /// earlier commands and earlier writes of this command have put.
+    /// type for each. If any of them fails, none is added.
     ///
     /// # Errors
     /// The errors of [`check_write`] for the current region, or `Engine` if a range could not be read.
     pub fn exec_write(&mut self, ctx: &mut ApplyContext, writes: Vec<Modify>) -> Result<Vec<Response>> {
         // Validate everything first, because changes cannot be removed from the batch.
         writes.iter().try_for_each(|write| check_write(write, self.region()))?;
-        if writes.iter().any(|write| matches!(write, Modify::DeleteRange { .. })) {
-            // A range deletion must see the keys that earlier commands of this round have put.
-            self.flush(ctx);
-        }
         let mut command = WriteBatch::new();
         let responses = writes.into_iter().map(|write| self.exec_one(ctx, write, &mut command));
         let responses = responses.collect::<Result<Vec<Response>>>()?;
@@ -44,7 +39,8 @@ impl Apply {
     }
 
     /// Adds one write to the command's `batch`, in the column family that the write names. Returns an empty
-    /// response of the matching type. The caller has already checked the write against the region.
+    /// response of the matching type. The caller has already checked the write against the region. A range
+    /// deletion also removes the keys that earlier commands and earlier writes of this command have put.
     ///
     /// # Errors
     /// `Engine` if a range could not be read.
@@ -67,8 +63,8 @@ impl Apply {
     }
 
     /// Deletes all keys in a range: those in the engine, and those that this command has already put into
-    /// `batch`. The writes of earlier commands must be in the engine, so call `flush` first. An empty `end`
-    /// means the end of the region.
+    /// `batch`. The writes of earlier commands must already be in the engine. An empty `end` means the end
+    /// of the region.
     ///
     /// The deletions are added to `batch` if they fit into one batch. Otherwise all but the last batch are
     /// written immediately, so that memory use does not depend on the size of the range.

@@ -11,19 +11,8 @@
 //! | `snapshot.rs`, `snap_state.rs` | generating and installing snapshots |
 //! | `clear.rs` | deleting a peer's log and states, and data outside its region |
 //!
-//! # One round
-//!
-//! ```text
-//! for each peer with a Ready:  ctx = storage.save_ready_state(&ready, &mut writes)?      batches only
-//! kvdb.write(writes.kv), kvdb.sync()        if there is anything in it
-//! raftdb.write(writes.raft), raftdb.sync()  sync if writes.sync_raft
-//! for each such peer:          storage.post_ready(ctx)                                   memory only
-//!                              then messages, then committed entries, then `advance`
-//! ```
-//!
-//! kvdb is written first, because installing a snapshot deletes log entries: see
-//! [`PeerStorage::apply_snapshot`]. If a write or an fsync fails, the store must stop, because the entry
-//! cache already contains the unwritten entries.
+//! [`super::peer_msg_handler`] describes when these writes reach the disk. If a write or an fsync fails, the store
+//! must stop, because the entry cache already contains the unwritten entries.
 
 mod cache;
 mod clear;

@@ -11,14 +11,11 @@ use crate::engine::{Cf, WriteBatch};
 use crate::raftstore::RegionId;
 use crate::raftstore::meta::keys;
 
-/// The writes of all peers that a thread has polled together (one *round*). The caller must proceed in this
-/// order:
-/// 1. Write and fsync `kv`, if it is not empty.
-/// 2. Write `raft`, and fsync it if `sync_raft` is set.
-/// 3. Only then send the messages and apply the entries that depend on these writes.
+/// The writes of all peers that a thread has polled together (one *round*).
 #[derive(Debug, Default)]
 pub struct RoundWrites {
-    /// The batch for kvdb, with the states of peers that install a snapshot or are being destroyed.
+    /// The batch for kvdb, with the states of peers that install a snapshot or are being destroyed. It must be
+    /// fsynced if it is not empty.
     pub kv: WriteBatch,
     /// The batch for raftdb, with log entries and Raft states.
     pub raft: WriteBatch,

@@ -188,7 +188,7 @@ fn prepare_release(root: &Path, changes: Changes<'_>, out: &Path) -> Result<Rele
 /// current course at `root`, with the options that `make lab` originally used: the difficulty level, the
 /// parts whose solutions are included, and whether those solutions are obfuscated.
 fn regenerate_student_tree(root: &Path, level: Level, mark: &Mark, folder: &Path) -> Result<Release> {
-    let stamper = level.stamper(root)?.for_students()?.keeping(folder);
+    let stamper = level.stamper(root)?.for_students()?.keeping(folder)?;
     // A `labs/stamped.toml` without a format version does not record whether solved parts are obfuscated.
     let has_seals = || anyhow::Ok(!course::seal::parts(folder, stamper.course())?.is_empty());
     let is_sealed = mark.sealed || mark.format == 0 && has_seals()?;
@@ -211,7 +211,7 @@ fn student_and_grader_trees(root: &Path, part: &str, level: Level, out: &Path) -
         "{} is not the course's own tree: use the instructor's copy, which has labs/grader/platforms",
         root.display()
     );
-    let stamper = level.stamper(root)?.for_students()?.keeping(&out.join("students"));
+    let stamper = level.stamper(root)?.for_students()?.keeping(&out.join("students"))?;
     let no_open_parts = Open::AllBut(Vec::new());
     CourseConfig::load(root, stamper.course())?.target(stamper.course(), part)?;
     // This comes before the handout is added, so that an error names only the course's own files.
@@ -226,8 +226,9 @@ fn student_and_grader_trees(root: &Path, part: &str, level: Level, out: &Path) -
     }
     if level == Level::Guided {
         // The reverse would publish the helpers that the open level leaves out.
-        let mut open_level = prepare::unsolved(root, Level::Open)?;
-        // That tree is cached for grading, and may have files that git does not track.
+        let open_level = Level::Open.stamper(root)?.without_exchanges().in_one_place("grader");
+        let mut open_level = open_level.files(&no_open_parts)?.0;
+        // That tree may have files that git does not track.
         open_level.retain(|file, _| grader.contains_key(file));
         grader.insert(OPEN_LEVEL_FILE.into(), Content::new(handout::pack(&open_level)?));
     }

@@ -79,7 +79,12 @@ impl Check {
         let (root, parts) = (build_dir.root(), course.target(target)?.1);
         let solutions =
             Vec::from_iter(parts.iter().filter_map(|part| build_dir.solutions().get_key_value(&part.id)));
-        let references = solutions.iter().map(|(id, files)| ((*id).clone(), Reference::new(files))).collect();
+        let rules = build_dir.preparer.default_rules()?;
+        let mut open_level = rules.files().clone();
+        open_level.retain(|file, _| rules.is_students(file));
+        let given = reference::sequences(&open_level);
+        let references =
+            solutions.iter().map(|(id, files)| ((*id).clone(), Reference::new(files, &given))).collect();
         let mut solved =
             if prepare::has_solutions(root) { tree::of_course(root, &[])? } else { Files::new() };
         solved.retain(|file, _| build_dir.preparer.rules.is_students(file));

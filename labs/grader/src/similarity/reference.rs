@@ -18,11 +18,14 @@ const PERCENT_MIN: usize = 75;
 pub struct Reference(Prints);
 
 impl Reference {
-    /// Reads `bodies`, which are files that hold only the bodies of the part's functions.
-    pub fn new(bodies: &Files) -> Reference {
+    /// Reads `bodies`, which are files that hold only the bodies of the part's functions. Leaves out the sequences
+    /// that are `given`, because the open level hands some of those functions out.
+    pub fn new(bodies: &Files, given: &Prints) -> Reference {
         let hash_bodies =
             |bodies: TokenStream| bodies.into_iter().flat_map(|body| hashes(body.into())).collect();
-        Reference(winnowing::collect_prints(bodies, hash_bodies))
+        let mut sequences = winnowing::collect_prints(bodies, hash_bodies);
+        sequences.retain(|hash, _| !given.contains_key(hash));
+        Reference(sequences)
     }
 
     /// Compares the [`sequences`] of a submission with the solution. If it is a copy, returns the percentage of the

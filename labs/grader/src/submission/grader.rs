@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 use course::config::{self, CourseConfig};
-use course::manifest::{Course, Part};
+use course::manifest::{Course, Hole, Part};
 use course::seal;
 use labs::grade::build::{CompileError, CompileErrors};
 use labs::grade::run::Runner;
@@ -342,11 +342,19 @@ impl Grader {
         let tree = self.build_dir.write_tree(&assembly.files)?;
         let notes = assembly.notes.clone();
         // The holes depend on the level of the tree.
-        let course = config::graded_course(&tree)?;
+        let mut course = config::graded_course(&tree)?;
         let (obfuscated_parts, parts) = (seal::parts(&tree, &course)?, self.parts()?);
         if parts.iter().all(|part| obfuscated_parts.contains(&part.id)) {
             let obfuscated_parts = parts.iter().map(|part| (part.id.clone(), part.points)).collect();
             return Ok(Graded { sealed: obfuscated_parts, notes, ..self.blank()? });
+        }
+        // A tree keeps the holes that it was handed out with, and its reports name those.
+        for part in &mut course.parts {
+            let handed_out = assembly.handed_out_parts.iter().find(|other| other.id == part.id);
+            let is_replaced = |hole: &Hole| part.holes.iter().any(|new| new.replaces.contains(&hole.path));
+            if let Some(handed_out) = handed_out.filter(|other| other.holes.iter().any(is_replaced)) {
+                part.holes.clone_from(&handed_out.holes);
+            }
         }
         let graded =
             self.scratch.with_empty(|| grade::grade(&tree, &course, &self.target, &options, observer))?;

@@ -46,7 +46,7 @@ type Found = (Question, Injection, Vec<String>);
 /// The part has no simulations, `out` is in use or in a student tree, or no planted bug gives a question.
 pub fn run(root: &Path, part: &str, seed: Option<u64>, out: &Path) -> Result<u8> {
     let seed = seed.unwrap_or_else(random::secret_seed);
-    let (started_at, stamper) = (Instant::now(), Stamper::new(root)?);
+    let (started_at, stamper) = (Instant::now(), Stamper::new(root)?.with_holes_of_both_levels()?);
     let part = simulated_part(root, &stamper, part)?;
     check_folder(out)?;
     say(

@@ -37,7 +37,7 @@ const FILE: &str = "target/first-reports.json";
 
 /// Prints the results, and returns the number of problems.
 pub(crate) fn check(root: &Path, scope: &Scope) -> Result<usize> {
-    let stamper = Stamper::new(root)?;
+    let stamper = Stamper::new(root)?.with_holes_of_both_levels()?;
     let (course, book) = (stamper.course(), Book::read(root, &stamper)?);
     let parts = scope.parts(course)?;
     let build = &SwitchableBuild::open_for(root, &stamper, &parts)?;

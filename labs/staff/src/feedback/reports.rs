@@ -81,7 +81,7 @@ impl<'a> Book<'a> {
         let named = Vec::from_iter(read.split(", ").filter_map(functions_of).flatten());
         let is_candidate = |hole: &&Hole| {
             named.iter().any(|name| name == hole.name())
-                || read.split(", ").any(|reference| reference == hole.handout || reference == hole.path)
+                || read.split(", ").any(|reference| reference == hole.handout || hole.implements(reference))
                 || text.split('`').skip(1).step_by(2).any(|name| self.is_only_name_of(name, hole))
         };
         let candidates = self.holes().filter(is_candidate).map(|hole| hole.path.clone()).collect();

@@ -50,6 +50,8 @@ pub struct Domain<'a> {
     crates: &'a Crates,
     /// The files that contain functions that students must write.
     holes: BTreeSet<PathBuf>,
+    /// Those of them that lose their unused imports.
+    without_imports: BTreeSet<PathBuf>,
     wholes: &'a [&'a Whole],
 }
 
@@ -60,10 +62,17 @@ impl<'a> Domain<'a> {
     /// - `crates`: the crates that students edit. Other crates are left alone.
     /// - `open`: the course parts that are handed out unsolved.
     /// - `wholes`: the groups of files that students write from scratch.
-    pub fn new(crates: &'a Crates, open: &[&Part], wholes: &'a [&'a Whole]) -> Result<Domain<'a>> {
+    /// - `exchanged`: further files from which helpers are removed, together with the unused imports.
+    pub fn new(
+        crates: &'a Crates,
+        open: &[&Part],
+        wholes: &'a [&'a Whole],
+        exchanged: BTreeSet<PathBuf>,
+    ) -> Result<Domain<'a>> {
         let file_of_hole = |path: &str| Ok(crates.locate(path)?.file);
         let holes = open.iter().flat_map(|part| &part.holes).map(|hole| file_of_hole(&hole.path));
-        Ok(Domain { crates, holes: holes.collect::<Result<_>>()?, wholes })
+        let holes = holes.chain(exchanged.iter().cloned().map(Ok)).collect::<Result<_>>()?;
+        Ok(Domain { crates, holes, without_imports: exchanged, wholes })
     }
 
     /// Returns how much of `file` the student must write: all of it, some function bodies, or nothing.
@@ -146,7 +155,7 @@ impl<'a> Domain<'a> {
 
     /// Cleans up the `use` declarations in `text`, the source of `file`, and returns the new source. An
     /// import is deleted if the item that it names has been left out of the starter code. In a file that the
-    /// student designs from scratch, unused imports are deleted too.
+    /// student designs from scratch, and in those of an exchange, unused imports are deleted too.
     fn clean_imports(
         &self,
         file: &Path,
@@ -161,9 +170,15 @@ impl<'a> Domain<'a> {
             let is_removed = import.is_same_crate
                 && (kept_items.is_removed(crate_name, import.parent_segment, import.name)
                     || is_module(import.name));
-            let is_needed = import.public
-                || self.student_share_of(file) != Some(Share::Whole)
-                || names.uses_word(import.alias);
+            let is_used = import.public || names.uses_word(import.alias);
+            let is_needed = match self.student_share_of(file) {
+                Some(Share::Whole) => is_used,
+                // The given code may need a trait without naming it, and a doc comment may link to the name.
+                _ if self.without_imports.contains(file) => {
+                    is_used || import.alias == "_" || text.contains(&format!("[`{}", import.alias))
+                }
+                _ => true,
+            };
             !is_removed && is_needed
         })
     }

@@ -28,18 +28,21 @@
 //! [[stub]]                          # the body of a function that no part requires
 //! path = "raft::raw_node::RawNode::lease_age"
 //! body = "None"
+//!
+//! [[exchange]]                      # other holes than the guided level has (see `exchange`)
 //! ```
 
 mod docs;
 mod domain;
-mod items;
+mod exchange;
+pub(crate) mod items;
 mod names;
 mod remains;
 mod trim;
 mod untrue;
 
-use std::collections::BTreeMap;
-use std::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use course::manifest::{Course, Hole, Part, hole_body};
@@ -48,8 +51,10 @@ use course::tasks::Tasks;
 use course::tree::{Content, Files};
 use serde::Deserialize;
 
+use crate::handed_out::HandedOut;
 use domain::{Domain, Passage, Whole};
-use items::Share;
+use exchange::Exchange;
+use items::{Item, Share};
 use names::Names;
 use remains::KeptItems;
 
@@ -74,6 +79,14 @@ pub struct OpenLevel {
     wholes: Vec<Whole>,
     #[serde(default, rename = "stub")]
     stubs: Vec<Stub>,
+    #[serde(default, rename = "exchange")]
+    exchanges: Vec<Exchange>,
+    /// The pages that get their guided passages, because their exchange does not apply.
+    #[serde(skip)]
+    pub(super) guided_pages: Vec<String>,
+    /// The items that the published tree already has.
+    #[serde(skip)]
+    handed_out: BTreeSet<String>,
 }
 
 /// A default body that students receive instead of `todo!`, for a function that no part of the course asks
@@ -95,6 +108,40 @@ impl OpenLevel {
         toml::from_str(&text).with_context(|| format!("in {FILE}"))
     }
 
+    /// Adds the holes of all exchanges to `course`, and removes none.
+    pub(super) fn add_all_holes_to(&self, course: &mut Course) {
+        self.exchanges.iter().for_each(|exchange| exchange.add_holes_to(course));
+    }
+
+    /// Returns the files that have no hole, but are graded as the student submits them.
+    pub fn callers(&self) -> impl Iterator<Item = &PathBuf> {
+        self.exchanges.iter().flat_map(|exchange| &exchange.callers)
+    }
+
+    /// Returns this level for one tree, and applies its exchanges to `course`. An exchange applies only if
+    /// `may_exchange` accepts all of its parts, and none of its holes is `handed_out` already.
+    pub(super) fn for_tree(
+        &self,
+        course: &mut Course,
+        may_exchange: &dyn Fn(&str) -> bool,
+        handed_out: &HandedOut,
+    ) -> OpenLevel {
+        let applies = |exchange: &Exchange| {
+            exchange.parts.iter().all(|id| may_exchange(id))
+                && !exchange.paths().any(|path| handed_out.functions.contains(path))
+        };
+        let (exchanges, others): (Vec<_>, Vec<_>) = self.exchanges.iter().cloned().partition(applies);
+        let mut level = self.clone();
+        for exchange in &exchanges {
+            exchange.apply_to(course);
+            level.keep.extend_from_slice(&exchange.keep);
+            level.untrue.extend_from_slice(&exchange.untrue);
+            level.wholes.extend_from_slice(&exchange.wholes);
+        }
+        let guided_pages = others.into_iter().flat_map(|exchange| exchange.pages).collect();
+        OpenLevel { exchanges, guided_pages, handed_out: handed_out.items.clone(), ..level }
+    }
+
     /// Turns `files` into starter code for students who design the internals themselves.
     ///
     /// The parameter `open` lists the course parts to hand out unsolved. Their solutions are removed, along
@@ -113,13 +160,22 @@ impl OpenLevel {
         let (guided, open_level_parts): (Vec<&Part>, Vec<&Part>) =
             open.iter().partition(|part| self.guided.contains(&part.id));
         let student_crates = crates.only(&course.student_crates());
-        let domain = Domain::new(&student_crates, &open_level_parts, &wholes)?;
+        let domain =
+            Domain::new(&student_crates, &open_level_parts, &wholes, self.exchanged_files(course, crates)?)?;
         let (student_items, mut used_names) = domain.read(files)?;
         self.keep_helpers_for(&guided, crates, &mut used_names)?;
         let holes = guided.iter().flat_map(|part| &part.holes).map(|hole| &hole.path);
-        let keep =
-            wholes.iter().flat_map(|whole| &whole.keep).chain(&self.keep).chain(holes).cloned().collect();
-        let kept_items = KeptItems::decide(student_items, used_names, keep);
+        let keep = wholes.iter().flat_map(|whole| &whole.keep).chain(&self.keep).chain(holes).cloned();
+        // In a file that is designed from scratch, only the tests decide which functions are required.
+        let stays = |item: &&Item| {
+            let is_interface =
+                || self.exchanges.iter().any(|exchange| exchange.interfaces.contains(&item.file));
+            item.share == Share::Holes
+                && (self.handed_out.contains(&item.path) || item.public && is_interface())
+        };
+        let keep = keep.chain(student_items.iter().filter(stays).map(|item| item.path.clone())).collect();
+        let remove = self.exchanges.iter().flat_map(|exchange| &exchange.remove).cloned().collect();
+        let kept_items = KeptItems::decide(student_items, used_names, keep, remove);
 
         let student_holes = self.holes_to_write(course, crates, open, &kept_items)?;
         let stubs = self.stubs.iter().map(|stub| (stub.path.as_str(), stub.body.clone()));
@@ -132,9 +188,7 @@ impl OpenLevel {
         let mut parts: Vec<Part> = guided.into_iter().cloned().collect();
         for part in open_level_parts {
             let part = student_manifest(part, &domain, &student_holes, files);
-            let text = toml::to_string(&part).with_context(|| format!("part {}", part.id))?;
-            let text = format!("# Part {}: {}, as the open level has it.\n{text}", part.id, part.title);
-            files.insert(format!("labs/parts/{}.toml", part.id).into(), Content::new(text));
+            write_manifest(&part, "the open level", files)?;
             parts.push(part);
         }
         for passage in wholes.iter().flat_map(|whole| &whole.untrue).chain(&self.untrue) {
@@ -150,6 +204,18 @@ impl OpenLevel {
             negate_constant(crates, path, files).with_context(|| format!("in `switch` of {FILE}"))?;
         }
         Ok(parts)
+    }
+
+    /// Returns the files in which the parts of the exchanges have holes, at either level.
+    fn exchanged_files(&self, course: &Course, crates: &Crates) -> Result<BTreeSet<PathBuf>> {
+        let mut files = BTreeSet::new();
+        for exchange in &self.exchanges {
+            let parts = course.parts.iter().filter(|part| exchange.parts.contains(&part.id));
+            for path in parts.flat_map(|part| &part.holes).map(|hole| &hole.path).chain(&exchange.given) {
+                files.insert(crates.locate(path).with_context(|| format!("in {FILE}"))?.file);
+            }
+        }
+        Ok(files)
     }
 
     /// Makes sure that the starter code keeps the helpers that students need in the course parts `guided`. In
@@ -171,7 +237,8 @@ impl OpenLevel {
         }
         let listed = self.wholes.iter().flat_map(|whole| &whole.keep).chain(&self.keep);
         let stubs = self.stubs.iter().map(|stub| &stub.path);
-        for path in listed.chain(stubs) {
+        let removed = self.exchanges.iter().flat_map(|exchange| &exchange.remove);
+        for path in listed.chain(stubs).chain(removed) {
             crates.locate(path).with_context(|| format!("in {FILE}"))?;
         }
         Ok(())
@@ -194,14 +261,19 @@ impl OpenLevel {
                 owners.insert(crates.locate(&hole.path)?.file, *part);
             }
         }
+        let is_exchanged =
+            |path: &str| self.exchanges.iter().flat_map(Exchange::paths).any(|hole| hole == path);
         let mut student_holes = Vec::new();
         for (item, _) in kept_items.all().filter(|(_, is_kept)| *is_kept) {
             for (path, _) in &item.functions {
                 let listed = course.hole(path).filter(|(part, _)| open.iter().any(|open| open.id == part.id));
                 match (listed, item.share) {
-                    (Some((part, hole)), Share::Holes) => student_holes.push((part.id.clone(), hole.clone())),
-                    (Some((part, hole)), Share::Whole) => {
+                    // A stub of the guided level is written for our design.
+                    (Some((part, hole)), Share::Whole) if !is_exchanged(path) => {
                         student_holes.push((part.id.clone(), Hole { stub: None, ..hole.clone() }));
+                    }
+                    (Some((part, hole)), Share::Holes | Share::Whole) => {
+                        student_holes.push((part.id.clone(), hole.clone()));
                     }
                     (None, Share::Whole) if self.stubs.iter().all(|stub| stub.path != *path) => {
                         student_holes.push(open_hole(path, open, owners.get(&item.file).copied())?);
@@ -255,7 +327,15 @@ fn open_hole(path: &str, open: &[&Part], first_in_file: Option<&Part>) -> Result
          at least one part unsolved",
     )?;
     let handout = format!("{}#what-you-write", part.handout);
-    Ok((part.id.clone(), Hole { path: path.to_owned(), handout, stub: None }))
+    Ok((part.id.clone(), Hole { path: path.to_owned(), handout, ..Hole::default() }))
+}
+
+/// Replaces the file of `part` in `labs/parts`, whose holes are those that `owner` has.
+pub(super) fn write_manifest(part: &Part, owner: &str, files: &mut Files) -> Result<()> {
+    let text = toml::to_string(part).with_context(|| format!("part {}", part.id))?;
+    let text = format!("# Part {}: {}, as {owner} has it.\n{text}", part.id, part.title);
+    files.insert(format!("labs/parts/{}.toml", part.id).into(), Content::new(text));
+    Ok(())
 }
 
 /// Negates the boolean constant at `path`.

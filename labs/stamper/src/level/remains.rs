@@ -17,6 +17,8 @@ pub struct KeptItems {
     /// Listing a type has one more effect if students write its file from scratch: the type's public
     /// functions stay too, if other starter code calls them.
     always_kept: BTreeSet<String>,
+    /// The paths of the items that are always removed.
+    never_kept: BTreeSet<String>,
     /// For each crate, the identifiers that are still used in the starter code. The definitions of these
     /// identifiers must not be removed.
     used_names: BTreeMap<String, Names>,
@@ -24,7 +26,8 @@ pub struct KeptItems {
 
 impl KeptItems {
     /// Decides which `items` (functions, types and so on) of the reference solution stay in the starter code
-    /// that students receive. An item stays if `keep` lists its path, or if code that stays uses it.
+    /// that students receive. An item stays if `keep` lists its path, or if code that stays uses it,
+    /// unless `remove` lists it.
     ///
     /// All code outside `items` stays. `used_names` holds the identifiers used in that outside code, for each
     /// crate.
@@ -32,9 +35,10 @@ impl KeptItems {
         items: Vec<Item>,
         used_names: BTreeMap<String, Names>,
         keep: BTreeSet<String>,
+        remove: BTreeSet<String>,
     ) -> KeptItems {
         let is_kept = vec![false; items.len()];
-        let mut kept_items = KeptItems { items, is_kept, always_kept: keep, used_names };
+        let mut kept_items = KeptItems { items, is_kept, always_kept: keep, never_kept: remove, used_names };
         while kept_items.mark_reachable() || kept_items.keep_type_parameter_users() {}
         kept_items
     }
@@ -120,6 +124,7 @@ impl KeptItems {
         }
         let is_listed = |path: &str| self.always_kept.contains(path);
         match (item.kind, item.share) {
+            _ if self.never_kept.contains(&item.path) => false,
             _ if is_listed(&item.path) => true,
             (Kind::Implementation, _) => true,
             (Kind::Free, Share::Whole) => {

@@ -5,10 +5,10 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use course::manifest::Course;
-use course::syntax::{Crates, is_rust};
+use course::syntax::is_rust;
 use course::{links, tree};
 
+use crate::Stamper;
 use crate::settings::Settings;
 
 /// A part of a source file.
@@ -49,7 +49,8 @@ impl Excerpt {
         if tree::left_out(page, &Settings::load(root)?.leave_out) {
             return Ok(());
         }
-        let (course, crates) = (Course::load(root)?, Crates::find(root)?);
+        let stamper = Stamper::new(root)?.with_holes_of_both_levels()?;
+        let (course, crates) = (stamper.course(), stamper.crates());
         let Some(module) = crates.module_of(&self.file) else { return Ok(()) };
         for part in &course.parts {
             let holes = part.holes.iter().map(|hole| &hole.path);

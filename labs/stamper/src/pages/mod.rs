@@ -16,7 +16,9 @@
 mod excerpts;
 mod reference;
 
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Result, bail};
 use course::manifest::Course;
@@ -25,7 +27,7 @@ use course::syntax::Crates;
 
 use crate::generated::{self, insert_blocks};
 pub use crate::generated::{without_blocks, without_markers};
-use crate::{holes, rules};
+use crate::{Level, Open, holes, rules};
 pub use reference::complete_for_book;
 
 /// The folder of the book's pages.
@@ -34,19 +36,36 @@ pub const FOLDER: &str = "docs/src";
 /// A function that returns the text of a tree's file, given its path below the root.
 type ReadFile<'a> = &'a dyn Fn(&Path) -> Result<String>;
 
-/// Returns `text` with current generated blocks. It belongs to the file `page` of the reference tree at `root`.
+/// Returns `text` with current generated blocks. It belongs to the file `page` of the reference tree at `root`, whose
+/// chapters list the tasks of the default level.
 ///
 /// # Errors
 /// A request is unknown, names code that does not exist, or would show a solution on a page that students get.
 pub fn refresh(root: &Path, page: &Path, text: &str) -> Result<String> {
     let mut text = without_blocks(text)?;
     if let Some(id) = text.lines().find_map(|line| generated::request(line)?.strip_prefix("holes ")) {
-        let (crates, course) = (&Crates::find(root)?, Course::load(root)?);
-        let tree = holes::Tree { root, crates, parts: &Vec::from_iter(&course.parts), is_open_level: false };
+        let (crates, course) = (&Crates::find(root)?, default_course(root)?);
+        let tree = holes::Tree { root, crates, parts: &Vec::from_iter(&course.parts), is_open_level: true };
         text = holes::insert_tasks(&tree, course.part(id)?, &text)?;
     }
+    insert_excerpts(root, page, &text)
+}
+
+/// Returns the parts with the holes that they have at the default level. Finding those takes seconds, so they are cached.
+fn default_course(root: &Path) -> Result<Course> {
+    static COURSES: Mutex<BTreeMap<PathBuf, Course>> = Mutex::new(BTreeMap::new());
+    let mut courses = COURSES.lock().unwrap_or_else(PoisonError::into_inner);
+    if !courses.contains_key(root) {
+        let draft = Level::default().stamper(root)?.draft(&Open::AllBut(Vec::new()))?;
+        courses.insert(root.to_owned(), Course::new([draft.solved, draft.unsolved].concat())?);
+    }
+    Ok(courses[root].clone())
+}
+
+/// Does what [`refresh`] does for a `text` without generated blocks, except for the tasks.
+pub(crate) fn insert_excerpts(root: &Path, page: &Path, text: &str) -> Result<String> {
     let read = |file: &Path| read_text(root.join(file));
-    insert_blocks(&text, |line| match generated::excerpt_caption(line) {
+    insert_blocks(text, |line| match generated::excerpt_caption(line) {
         Some(caption) => {
             let excerpt = excerpts::Excerpt::find(page, caption, read)?;
             excerpt.reject_solutions(root, page)?;

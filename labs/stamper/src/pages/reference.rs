@@ -13,13 +13,13 @@ const BLOCK_COLUMNS: usize = 86;
 /// The one page that may name commits. The others describe only the current version.
 const RELEASES_PAGE: &str = "upgrading.md";
 
-/// Checks the `text` of the reference tree's `page`. Returns it at the guided level, with current generated text.
+/// Checks the `text` of the reference tree's `page`. Returns it at the default level, with current generated text.
 pub fn complete_for_book(root: &Path, page: &Path, text: &str, problems: &mut Vec<String>) -> Result<String> {
     let authored_text = without_blocks(text)?;
     let hashes = commit_hashes(text).filter(|_| !page.ends_with(RELEASES_PAGE));
     let found = hashes.chain(too_wide_lines(text, &authored_text));
     problems.extend(found.map(|problem| format!("{}:{problem}", page.display())));
-    Ok(without_markers(&refresh(root, page, &passages::select(&authored_text, false)?)?))
+    Ok(without_markers(&refresh(root, page, &passages::select(&authored_text, true)?)?))
 }
 
 /// Returns a message for each word of `text` that looks like an abbreviated commit hash.

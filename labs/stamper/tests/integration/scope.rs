@@ -115,7 +115,8 @@ fn a_published_tree_never_loses_a_part() {
     let (course, open) = (course_with(RAFT_MODULE), Open::AllBut(Vec::new()));
     let stamper = || Level::Guided.stamper(course.path()).unwrap();
     let whole = stamper().files(&open).unwrap().0;
-    let next = stamper().for_students().unwrap().keeping(write(&whole).path()).files(&open).unwrap().0;
+    let next =
+        stamper().for_students().unwrap().keeping(write(&whole).path()).unwrap().files(&open).unwrap().0;
     assert_eq!(Vec::from_iter(next.keys()), Vec::from_iter(whole.keys()));
 }
 

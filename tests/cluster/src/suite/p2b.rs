@@ -3,7 +3,7 @@
 use harness::suite::{Test, exact, long, points, real as on_threads};
 
 use crate::unit::p2b::{
-    answers, apply, log, modes, propose, read, ready, refusals, restart, save, whole, write,
+    answers, apply, batch, log, modes, propose, read, ready, refusals, restart, save, whole, write,
 };
 use crate::unit::real;
 
@@ -14,6 +14,7 @@ const PROPOSE: &str = "2b-store.md#propose";
 const READY: &str = "2b-store.md#ready";
 const APPLY: &str = "2b-store.md#apply";
 const WRITE: &str = "2b-store.md#write";
+const BATCH: &str = "2b-store.md#batch";
 const READ: &str = "2b-store.md#read";
 const COSTS: &str = "2b-store.md#costs";
 const RESTART: &str = "2b-store.md#restart";
@@ -35,7 +36,7 @@ pub static EXACT: &[Test] = &[
     exact(PART, "sync_is_asked_for", 2, SAVE, "a Ready that must be synced requests an fsync", save::sync_is_asked_for),
     exact(PART, "sync_is_never_taken_back", 1, SAVE, "a peer never cancels an fsync that another peer requested for their shared write batch", save::sync_is_never_taken_back),
     exact(PART, "writes_of_other_peers_stay", 1, SAVE, "saving a Ready only adds to the shared write batches, and keeps the writes of other peers", save::writes_of_other_peers_stay),
-    exact(PART, "follower_names_the_leader", 2, PROPOSE, "a follower responds with NotLeader, and names the leader if it knows one", propose::follower_names_the_leader),
+    exact(PART, "follower_names_the_leader", 1, PROPOSE, "a follower responds with NotLeader, and names the leader if it knows one", propose::follower_names_the_leader),
     // The next four cover the path of a plain command, which all later tests take.
     exact(PART, "nothing_leaves_between_the_halves", 1, READY, "a Ready's messages and committed entries take effect after its writes are persisted, and not before", ready::nothing_leaves_between_the_halves),
     exact(PART, "applied_index_moves_with_every_entry", 1, APPLY, "every committed entry is applied, and advances the applied index", apply::applied_index_moves_with_every_entry),
@@ -44,10 +45,10 @@ pub static EXACT: &[Test] = &[
     exact(PART, "old_term_is_stale", 1, PROPOSE, "a command is served unless the term in its header is too old", propose::old_term_is_stale),
     exact(PART, "other_store_is_refused", 1, PROPOSE, "a command addressed to another store is rejected", refusals::other_store_is_refused),
     exact(PART, "other_epoch_is_refused", 1, PROPOSE, "a command with a different epoch is rejected, and the error carries the current region", refusals::other_epoch_is_refused),
-    exact(PART, "impossible_keys_are_refused", 2, PROPOSE, "a command with a key outside the region is rejected and changes nothing", propose::impossible_keys_are_refused),
+    exact(PART, "impossible_keys_are_refused", 1, PROPOSE, "a command with a key outside the region is rejected and changes nothing", propose::impossible_keys_are_refused),
     exact(PART, "too_large_is_refused", 1, PROPOSE, "a command is rejected if it exceeds the entry size limit by even one byte", propose::too_large_is_refused),
     exact(PART, "nothing_is_answered_before_a_majority_has_it", 1, PROPOSE, "no command gets a response before a majority has stored its entry", propose::nothing_is_answered_before_a_majority_has_it),
-    exact(PART, "every_fault_is_refused", 2, PROPOSE, "a leader rejects a command for another peer, and a follower rejects every command", refusals::every_fault_is_refused),
+    exact(PART, "every_fault_is_refused", 1, PROPOSE, "a leader rejects a command for another peer, and a follower rejects every command", refusals::every_fault_is_refused),
     exact(PART, "refused_by_raft_is_answered", 1, PROPOSE, "a command whose proposal Raft drops gets an error response", refusals::refused_by_raft_is_answered),
     exact(PART, "refused_commands_leave_the_others_alone", 1, PROPOSE, "a rejected command does not affect other pending commands", refusals::refused_commands_leave_the_others_alone),
     long(PART, "majority_serves_while_a_follower_is_away", 1, PROPOSE, "a majority keeps serving requests however long a follower is down", whole::majority_serves_while_a_follower_is_away),
@@ -61,13 +62,16 @@ pub static EXACT: &[Test] = &[
     exact(PART, "new_leaders_are_known", 1, READY, "the store's metadata and a leader's periodic jobs follow each change of leader or role", whole::new_leaders_are_known),
     long(PART, "a_burst_is_applied_at_once", 1, READY, "a burst of writes is applied without waiting for a tick", whole::a_burst_is_applied_at_once),
     exact(PART, "work_is_in_proportion", 1, COSTS, "the number of writes, fsyncs and messages is proportional to the number of entries", whole::work_is_in_proportion),
-    exact(PART, "data_and_applied_index_survive_together", 2, APPLY, "data and applied index are written in the same batch", apply::data_and_applied_index_survive_together),
+    exact(PART, "data_and_applied_index_survive_together", 2, BATCH, "data and applied index are written in the same batch", apply::data_and_applied_index_survive_together),
     exact(PART, "restart_applies_what_is_missing", 2, APPLY, "after a restart, unapplied entries are applied and none is applied twice", apply::restart_applies_what_is_missing),
     exact(PART, "old_values_do_not_come_back", 1, APPLY, "a later batch never restores an overwritten value", apply::old_values_do_not_come_back),
     exact(PART, "overwritten_commands_are_stale", 2, APPLY, "a command whose entry was overwritten fails, so that its client can retry", apply::overwritten_commands_are_stale),
     exact(PART, "command_survives_its_leader", 1, APPLY, "a command succeeds if the next leader commits its entry", apply::command_survives_its_leader),
     exact(PART, "pending_commands_by_the_table", 2, APPLY, "the queue of pending commands returns each command as soon as its outcome is known, and only then", apply::pending_commands_by_the_table),
-    exact(PART, "answers_come_after_the_write", 2, APPLY, "a response is sent only after the command's changes are written", apply::answers_come_after_the_write),
+    exact(PART, "answers_come_after_the_write", 2, BATCH, "a response is sent only after the command's changes are written", batch::answers_come_after_the_write),
+    exact(PART, "idle_apply_fsm_writes_nothing", 1, BATCH, "an apply FSM that has applied nothing does not write its apply state", batch::idle_apply_fsm_writes_nothing),
+    exact(PART, "marked_batch_is_synced", 1, BATCH, "a batch of kvdb is synced if it asks for that", batch::marked_batch_is_synced),
+    exact(PART, "large_rounds_are_written_in_batches", 1, APPLY, "a long run of entries is written in batches of a bounded size", batch::large_rounds_are_written_in_batches),
     exact(PART, "answers_match_their_entries", 2, APPLY, "each response describes the result of the command's own entry", answers::answers_match_their_entries),
     exact(PART, "regions_share_a_store", 1, APPLY, "two regions on one store do not interfere with each other", whole::regions_share_a_store),
     exact(PART, "damaged_entry_stops_the_store", 1, APPLY, "an entry that cannot be decoded, or that the engine fails to execute, stops the store", apply::damaged_entry_stops_the_store),

@@ -24,7 +24,7 @@ use crate::witness::call;
 
 /// > The changes of an entry and the applied index that covers it are written to kvdb in one atomic batch.
 const INDEX_WITH_DATA: Promise = Promise::new(
-    "2b-store.md#invariants-to-keep-in-mind",
+    "2b-store.md#invariants-to-keep-in-mind, 2b-store.md#batch",
     "the data of an entry and the applied index that includes it are in one batch",
     "a power loss between two separate batches would cause entries to be applied twice, or never",
 );
@@ -142,7 +142,7 @@ fn large_commands_survive() -> Check {
 /// > A new leader's empty entry changes no data.
 const INDEX_ADVANCES: Promise = Promise::new(
     "kv::raftstore::operation::apply_committed::Apply::apply_entry, \
-     kv::raftstore::operation::apply_committed::Apply::handle_committed_entries",
+     kv::raftstore::operation::apply_committed::Apply::handle_committed_entries, 2b-store.md#batch",
     "the applied index on disk advances with every entry, including empty ones",
     "a restart would apply those entries again",
 );
@@ -412,32 +412,6 @@ fn resolve_proposals(waiting: &[(u64, u64)], index: u64, term: u64) -> [Vec<usiz
     let stale = called();
     drop(pending);
     [premature, found, stale, called()]
-}
-
-/// > The callbacks are called only after that batch has been written.
-const RESPONDS_AFTER_WRITE: Promise = Promise::new(
-    "2b-store.md#apply",
-    "a response is sent only after the command's batch is written, so the client can then read the data",
-    "an acknowledged write would be missing for a reader, or after a crash",
-);
-
-/// Tests that a command's changes are already in kvdb at the moment when its response is sent.
-pub fn answers_come_after_the_write() -> Check {
-    let mut store = Setup::new(3).start_as_leader()?;
-    let replies = [1, 2, 3].map(|n| (n, store.submit(command(&[put(&format!("k{n}"), "v")]))));
-    store.replicate()?;
-    for (n, reply) in replies {
-        let Some(Answer::Said(_, image)) = reply.answer() else {
-            return Err(RESPONDS_AFTER_WRITE.broken(format!("the put of k{n} got {}", reply.describe())));
-        };
-        let is_written = data(&image, Cf::Default).contains_key(&format!("k{n}"));
-        ensure!(
-            RESPONDS_AFTER_WRITE,
-            is_written,
-            "the put of k{n} was acknowledged before it was written to the engine"
-        );
-    }
-    Ok(())
 }
 
 /// > The command is atomic: if one of its changes is invalid, none of them is made.

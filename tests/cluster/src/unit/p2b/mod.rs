@@ -2,6 +2,7 @@
 
 pub mod answers;
 pub mod apply;
+pub mod batch;
 mod by_quorum;
 pub(in crate::unit) mod errors;
 pub mod log;

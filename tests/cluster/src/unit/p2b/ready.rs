@@ -17,7 +17,7 @@ use crate::unit::{Check, Promise, advise, ensure, story};
 
 /// > A message is sent only after the state that it depends on is durable.
 ///
-/// > This function sends no messages and applies no entries.
+/// > This function applies no entries, and sends no messages that depend on `writes`.
 const DURABLE: Promise = Promise::new(
     "2b-store.md#invariants-to-keep-in-mind, kv::raftstore::operation::ready::Peer::handle_raft_ready_append",
     "a peer sends no message and applies no entry of a Ready before the Ready's writes are durable",
@@ -48,22 +48,26 @@ pub fn nothing_is_sent_before_it_is_durable() -> Check {
     voter.has_not_lied()
 }
 
-/// Sends a follower three messages, and runs it after each: a vote request, an append of three entries, and
-/// an append that commits those and adds a fourth.
+/// Sends a follower three messages, and runs its peer FSM after each: a vote request, an append of three
+/// entries, and an append that commits those and adds a fourth.
 fn send_follower_messages(store: &mut Store) -> Check {
     store.deliver(msg::vote(TWO, ME, 6, msg::at(5, 5)));
-    store.run_until_idle()?;
+    store.run_except(is_apply)?;
     store.deliver_append(6, (INIT, 5), &entries(6, &[6, 6, 6]), INIT);
-    store.run_until_idle()?;
+    store.run_except(is_apply)?;
     store.deliver_append(6, (8, 6), &entries(9, &[6]), 8);
-    store.run_until_idle()
+    store.run_except(is_apply)
+}
+
+fn is_apply(job: &Job) -> bool {
+    matches!(job, Job::Apply(_))
 }
 
 /// > A message is sent only after the state that it depends on is durable.
 ///
 /// > Adds everything in `ready` that must be persisted to the round's writes.
 const SENT_STATE_SURVIVES: Promise = Promise::new(
-    "2b-store.md#invariants-to-keep-in-mind, \
+    "2b-store.md#invariants-to-keep-in-mind, 2b-store.md#ready, \
      kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state",
     "a vote or acknowledgement that was sent survives a power loss at any later moment",
     "a term could have two leaders, or a committed entry could be lost",
@@ -133,7 +137,7 @@ fn check_state_survived(sent: &[Message], restarted: &Store) -> Check {
 ///
 /// > The round syncs raftdb exactly if the `Ready` of at least one of its peers requires it.
 const LOG_FIRST: Promise = Promise::new(
-    "2b-store.md#invariants-to-keep-in-mind, \
+    "2b-store.md#invariants-to-keep-in-mind, 2b-store.md#ready, \
      kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state",
     "entries are applied only after they are durable in the peer's own log",
     "after a power loss the data would be ahead of the log, and the store could not start",
@@ -223,7 +227,7 @@ pub fn nothing_leaves_between_the_halves() -> Check {
     peer_writes_nothing_to_kvdb()
 }
 
-/// > This function sends no messages and applies no entries.
+/// > This function applies no entries, and sends no messages that depend on `writes`.
 ///
 /// > Without one, the apply state is not written, because the apply FSM may have stored a newer one.
 const NO_APPLY_STATE: Promise = Promise::new(
@@ -249,14 +253,14 @@ fn peer_writes_nothing_to_kvdb() -> Check {
         ensure!(
             NO_APPLY_STATE,
             writes.kv.is_empty(),
-            "entry 6 is committed, but not applied; handle_raft_ready_append adds writes for kvdb"
+            "entry 6 is committed, but not applied; the peer adds writes for kvdb to the round"
         );
         peer.finish_ready(writes);
     }
     Ok(())
 }
 
-/// Checks that the only peer of a region, which commits an entry without any response, does not apply it
+/// Checks that the only peer of a region, which commits its first entry without any response, does not apply it
 /// before it is written.
 fn single_voter_waits_for_its_write() -> Check {
     let mut peer = Halves::of(1)?;
@@ -272,7 +276,6 @@ fn single_voter_waits_for_its_write() -> Check {
         );
         peer.finish_ready(writes);
         peer.take_output();
-        peer.propose(command(&[put("a", "1")]));
     }
     Ok(())
 }
@@ -287,7 +290,7 @@ const SENDS_AND_APPLIES: Promise = Promise::new(
 /// > The peer's storage and Raft both treat its contents as persisted.
 const ADVANCED: Promise = Promise::new(
     "kv::raftstore::operation::ready::Peer::post_raft_ready, 2b-store.md#ready",
-    "post_raft_ready tells Raft that the Ready is persisted, by calling advance",
+    "a peer tells Raft that a Ready is persisted, by calling advance",
     "Raft would return the same entries in every Ready, and the store would spin forever",
 );
 
@@ -355,8 +358,7 @@ pub fn committed_entries_are_handed_on_in_order() -> Check {
     raft_waits_for_the_apply_fsm()
 }
 
-/// > Do not call `advance_apply` in `post_raft_ready`. The given code calls it when the apply FSM reports its
-/// > progress.
+/// > Do not call `advance_apply` yourself. The given code calls it when the apply FSM reports its progress.
 const WAITS_FOR_APPLY: Promise = Promise::new(
     "2b-store.md#ready",
     "Raft learns that an entry is applied only when the apply FSM reports it",
@@ -367,7 +369,6 @@ const WAITS_FOR_APPLY: Promise = Promise::new(
 /// Checks that Raft's applied index stands still while the apply FSM is paused, over three commits on a
 /// follower, on a leader, and on the only peer of a region.
 fn raft_waits_for_the_apply_fsm() -> Check {
-    let is_apply = |job: &Job| matches!(job, Job::Apply(_));
     for (peers, is_leader) in [(3, false), (3, true), (1, true)] {
         let mut store =
             if is_leader { Setup::new(peers).start_as_leader()? } else { Setup::new(peers).follower()? };

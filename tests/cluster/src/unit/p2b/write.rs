@@ -142,7 +142,8 @@ pub fn all_requests_are_carried_out() -> Check {
 /// > A range deletion also removes the keys that earlier commands and earlier writes of this command have
 /// > put.
 const DELETES_RANGE: Promise = Promise::new(
-    "kv::modify::Modify, kv::raftstore::operation::write::Apply::exec_write",
+    "kv::modify::Modify, kv::raftstore::operation::write::Apply::exec_one, \
+     kv::raftstore::operation::write::Apply::exec_write",
     "a range deletion removes the keys from its start (inclusive) to its end (exclusive), including keys \
      that were put just before it",
     "keys would survive their deletion, or keys outside the range would be deleted",

@@ -38,11 +38,11 @@ const COMPACTS_LONG_LOG: Promise = Promise::new(
     "the disk would fill, or entries would be deleted that the apply FSM or a snapshot needs",
 );
 
-/// > Compaction follows the thresholds and indexes in the doc comment of `compact_index`
+/// > A log that is not too large is compacted only if the slowest peer is more than `raft_log_gc_threshold` entries
+/// > past its start
 const COMPACT_INDEX: Convention = Convention::new(
     "conventions.md#compaction",
-    "the log is compacted when and as far as the doc comment of `compact_index` says, give or take two \
-     entries",
+    "the log is compacted when and as far as the conventions say, give or take two entries",
     "the options for log GC would not have the effect that their documentation describes",
 );
 
