@@ -39,7 +39,7 @@
 //!  3  Peer::propose_raft_command      checks it and proposes it to Raft              raft poller, leader
 //!  4  Peer::send_proposals            sends its callback to the ApplyFsm
 //!  5  Peer::handle_raft_ready_append  adds its entry to the round's write batch
-//!  6  end_round                       writes and fsyncs once for the whole round
+//!  6  Peer::end_round                 writes and fsyncs once for the whole round
 //!  7  Peer::send_messages             sends it to the followers, which do 5 and 6
 //!  8  Peer::post_raft_ready           sends it to the ApplyFsm once it is committed
 //!  9  Apply::apply_entry              rechecks epoch and range, adds it to a batch   apply poller

@@ -4,7 +4,7 @@
 //!
 //! 1. Each peer handles its messages ([`PeerFsm::on_msg`]), and adds the writes of its `Ready` to the round's
 //!    batches ([`PeerFsm::collect_ready`]).
-//! 2. The poller writes the batches, and syncs ([`end_round`]).
+//! 2. The poller writes the batches, and syncs ([`Peer::end_round`]).
 //! 3. Each peer sends its messages, and passes its committed entries to the apply FSM
 //!    ([`PeerFsm::post_ready`]).
 //!
@@ -61,39 +61,37 @@ impl Peer {
         self.send_ahead(ctx);
         Ok(())
     }
-}
 
-/// Makes the `writes` of a round durable, and lets each of its `peers` go on ([`PeerFsm::post_ready`]).
-///
-/// A peer goes on only when a power failure can no longer undo a write that asked for an fsync. Otherwise it
-/// would send a vote or an acknowledgement that it may forget. A round does not write an empty batch, and syncs
-/// raftdb at most once.
-///
-/// From part 2C on, `writes.kv` may hold the states of a snapshot, for which `writes.raft` deletes the old log.
-/// After a power failure at any moment, a peer must have its old log or those states.
-///
-/// # Errors
-/// A write or an fsync has failed. No peer has gone on, and the caller stops the store.
-pub fn end_round(ctx: &StoreContext, writes: RoundWrites, peers: &mut [Box<PeerFsm>]) -> Result<()> {
-    // The states of a snapshot must be durable before the old log is deleted.
-    if !writes.kv.is_empty() {
-        ctx.engines.kv.write(writes.kv)?;
-        ctx.engines.kv.sync()?;
-        ctx.observer.on_fail_point("raft_between_save");
+    /// Makes the `writes` of a round durable, and lets each of its `peers` go on ([`PeerFsm::post_ready`]).
+    ///
+    /// A peer goes on only when a power failure can no longer undo a write that asked for an fsync. Otherwise it
+    /// would send a vote or an acknowledgement that it may forget. A round does not write an empty batch, and syncs
+    /// raftdb at most once.
+    ///
+    /// From part 2C on, `writes.kv` may hold the states of a snapshot, for which `writes.raft` deletes the old log.
+    /// After a power failure at any moment, a peer must have its old log or those states.
+    ///
+    /// # Errors
+    /// A write or an fsync has failed. No peer has gone on, and the caller stops the store.
+    pub fn end_round(ctx: &StoreContext, writes: RoundWrites, peers: &mut [Box<PeerFsm>]) -> Result<()> {
+        // The states of a snapshot must be durable before the old log is deleted.
+        if !writes.kv.is_empty() {
+            ctx.engines.kv.write(writes.kv)?;
+            ctx.engines.kv.sync()?;
+            ctx.observer.on_fail_point("raft_between_save");
+        }
+        if !writes.raft.is_empty() {
+            ctx.engines.raft.write(writes.raft)?;
+        }
+        if writes.sync_raft {
+            ctx.engines.raft.sync()?;
+        }
+        for peer in peers {
+            peer.post_ready(ctx);
+        }
+        Ok(())
     }
-    if !writes.raft.is_empty() {
-        ctx.engines.raft.write(writes.raft)?;
-    }
-    if writes.sync_raft {
-        ctx.engines.raft.sync()?;
-    }
-    for peer in peers {
-        peer.post_ready(ctx);
-    }
-    Ok(())
-}
 
-impl Peer {
     /// Does the part of a `Ready` that comes after the fsync. Returns its `read_states`, which the caller
     /// serves, or `None` if the peer has begun no `Ready` in this round.
     ///

@@ -12,7 +12,7 @@ use crate::clock::Micros;
 use crate::raftstore::apply::ApplyContext;
 use crate::raftstore::context::StoreContext;
 use crate::raftstore::msg::{ApplyMsg, PeerMsg, StoreMsg};
-use crate::raftstore::peer_msg_handler::end_round;
+use crate::raftstore::peer::Peer;
 use crate::raftstore::peer_storage::RoundWrites;
 
 /// The handler with which a polling thread runs peer FSMs and the store FSM. It collects the `Ready`s of a
@@ -93,7 +93,7 @@ impl PollHandler<PeerFsm, StoreFsm> for RaftPoller {
         let writes = std::mem::take(&mut self.writes);
         self.ctx.disk.on_written((writes.kv.bytes() + writes.raft.bytes()) as u64);
         self.ctx.observer.on_fail_point("raft_before_save");
-        if let Err(error) = end_round(&self.ctx, writes, fsms) {
+        if let Err(error) = Peer::end_round(&self.ctx, writes, fsms) {
             return self.ctx.fatal.stop(format!("cannot persist Raft state and log entries: {error}"));
         }
         self.check_busy(fsms.len());

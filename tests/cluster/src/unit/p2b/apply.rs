@@ -450,6 +450,15 @@ pub fn refused_command_changes_nothing() -> Check {
             "entries 6 and 7 are committed, but the applied index on disk is {applied}"
         );
     }
+    let mut fsm = Applying::of(region(3))?;
+    let reply = fsm.add_pending_command(6, 6);
+    fsm.apply_entries(7, &[put_entry(6, 7, "a", "1")]);
+    ensure!(
+        OVERWRITTEN,
+        is_retried(&reply),
+        "entry 6@7 has replaced 6@6, whose client got {}",
+        reply.describe()
+    );
     Ok(())
 }
 

@@ -48,19 +48,15 @@ pub fn nothing_is_sent_before_it_is_durable() -> Check {
     voter.has_not_lied()
 }
 
-/// Sends a follower three messages, and runs its peer FSM after each: a vote request, an append of three
-/// entries, and an append that commits those and adds a fourth.
+/// Sends a follower three messages, and runs it after each: a vote request, an append of three entries, and
+/// an append of a fourth. None is committed, so the test does not need the apply FSM.
 fn send_follower_messages(store: &mut Store) -> Check {
     store.deliver(msg::vote(TWO, ME, 6, msg::at(5, 5)));
-    store.run_except(is_apply)?;
+    store.run_until_idle()?;
     store.deliver_append(6, (INIT, 5), &entries(6, &[6, 6, 6]), INIT);
-    store.run_except(is_apply)?;
-    store.deliver_append(6, (8, 6), &entries(9, &[6]), 8);
-    store.run_except(is_apply)
-}
-
-fn is_apply(job: &Job) -> bool {
-    matches!(job, Job::Apply(_))
+    store.run_until_idle()?;
+    store.deliver_append(6, (8, 6), &entries(9, &[6]), INIT);
+    store.run_until_idle()
 }
 
 /// > A message is sent only after the state that it depends on is durable.
@@ -209,10 +205,11 @@ pub fn nothing_leaves_between_the_halves() -> Check {
         !sent.is_empty(),
         "an append was received and written, but the peer sent no response"
     );
+    let passed = Vec::from_iter(to_apply.iter().filter_map(|line| line.split(['[', ']']).nth(1))).join(" ");
     ensure!(
         SENDS_AND_APPLIES,
-        !to_apply.is_empty(),
-        "entries 6 to 8 are written and committed, but the peer sent none to the apply FSM"
+        passed.split_whitespace().eq(["6@6", "7@6", "8@6"]),
+        "entries 6 to 8 are written and committed, but the peer sent [{passed}] to the apply FSM"
     );
     let wrong_term = to_apply.iter().find(|line| !line.ends_with("term 7"));
     advise!(TERM, wrong_term.is_none(), "the peer is in term 7, but {}", wrong_term.map_or("", |line| line));
@@ -369,6 +366,7 @@ const WAITS_FOR_APPLY: Promise = Promise::new(
 /// Checks that Raft's applied index stands still while the apply FSM is paused, over three commits on a
 /// follower, on a leader, and on the only peer of a region.
 fn raft_waits_for_the_apply_fsm() -> Check {
+    let is_apply = |job: &Job| matches!(job, Job::Apply(_));
     for (peers, is_leader) in [(3, false), (3, true), (1, true)] {
         let mut store =
             if is_leader { Setup::new(peers).start_as_leader()? } else { Setup::new(peers).follower()? };

@@ -310,7 +310,8 @@ const TRACKS_LOG_SIZE: Promise = Promise::new(
     "a log of large entries would fill the disk before it reached its limit in entries",
 );
 
-/// > Compaction follows the thresholds and indexes in the doc comment of `compact_index`
+/// > A log that is not too large is compacted only if the slowest peer is more than `raft_log_gc_threshold` entries
+/// > past its start
 const KEEPS_SHORT_LOG: Convention = Convention::new(
     "conventions.md#compaction",
     "a log that is below its threshold and its limits is not compacted",
