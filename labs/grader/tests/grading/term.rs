@@ -251,6 +251,33 @@ fn an_open_tree_of_the_last_release_keeps_its_points() {
     check_points_with_and_without_update(&shell, &[("2c-store", 80)]);
 }
 
+/// Checks a tree of this `level` in which the command `solve` has solved project 2. Its course gains no hole.
+fn check_solved_store(level: &str, solve: &str) {
+    let shell = Shell::new();
+    if !can_grade("no old store was graded") || !shell.check_out(LAST_RELEASE) {
+        return;
+    }
+    let stamp = format!("make -s lab FROM=2aa LEVEL={level} OUT=../course; cp -R ../course ../alice");
+    shell.run(LAST_RELEASE, &format!("{stamp}; {solve}"), "");
+    let holes =
+        || shell.run("course", "grep -rhoE 'todo!\\(\".*\"\\)|// .*: yours' kv/src raft/src | sort", "");
+    let before = holes();
+    check_points_with_and_without_update(&shell, &[("2b", 200), ("2c-store", 80)]);
+    assert_eq!(holes(), before);
+}
+
+#[test]
+fn a_guided_store_of_the_last_release_keeps_its_points() {
+    let copy = "for crate in raft kv; do cp -R ../solved/$crate/src ../alice/$crate; done";
+    check_solved_store("guided", &format!("make -s lab FROM=3a LEVEL=guided OUT=../solved; {copy}"));
+}
+
+#[test]
+fn an_open_store_of_the_last_release_keeps_its_points() {
+    let core = format!("$PLACE/{LAST_RELEASE}/labs/cores/paper-only");
+    check_solved_store("open", &format!("cd ../alice; cp -R {core}/raft .; git apply {core}/solution.patch"));
+}
+
 #[test]
 fn a_tree_of_the_last_release_keeps_its_work_in_a_part_that_is_not_graded() {
     let shell = Shell::new();

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use course::config::{self, CourseConfig};
-use course::handout::Mark;
+use course::handout::{self, Mark};
 use course::links;
 use course::manifest::Course;
 use course::tree::{self, Content, Files};
@@ -118,6 +118,44 @@ fn a_published_tree_never_loses_a_part() {
     let next =
         stamper().for_students().unwrap().keeping(write(&whole).path()).unwrap().files(&open).unwrap().0;
     assert_eq!(Vec::from_iter(next.keys()), Vec::from_iter(whole.keys()));
+}
+
+/// Returns the labels of the `todo!`s in the store.
+fn holes_of(files: &Files) -> Vec<&str> {
+    let sources = files.iter().filter(|(file, _)| file.starts_with("kv/src"));
+    let lines = sources.flat_map(|(_, content)| str::from_utf8(&content.bytes).unwrap().lines());
+    lines.filter_map(|line| line.trim().strip_prefix("todo!(\"")).collect()
+}
+
+/// Returns the release that `stamper` generates for a course that has published the tree `published`.
+fn next_release(stamper: Stamper, published: &Files) -> Files {
+    let tree = write(&handout::add_to(published.clone()).unwrap());
+    stamper.keeping(tree.path()).unwrap().files(&Open::AllBut(Vec::new())).unwrap().0
+}
+
+#[test]
+fn only_a_tree_that_was_not_handed_the_loop_has_it_as_holes() {
+    let (stamper, all) = (|| Level::Open.stamper(&root()).unwrap(), Open::AllBut(Vec::new()));
+    let has_loop = |files: &Files| holes_of(files).iter().any(|label| label.contains("::end_round"));
+    for (stamper_of_course, is_new) in [(stamper().without_exchanges(), false), (stamper(), true)] {
+        let published = stamper_of_course.files(&all).unwrap().0;
+        assert_eq!(has_loop(&published), is_new);
+        assert!(next_release(stamper(), &published) == published, "a release changes the tree");
+    }
+}
+
+#[test]
+fn a_hole_that_the_instructor_adds_stays_handed_out_in_a_published_tree() {
+    let (course, all) = (course_with(""), Open::AllBut(Vec::new()));
+    let stamper = || Level::Guided.stamper(course.path()).unwrap();
+    let published = stamper().files(&all).unwrap().0;
+    let manifest = course.path().join("labs/parts/2b.toml");
+    let hole = "\n[[hole]]\npath = 'kv::raftstore::operation::read::serve'\n";
+    std::fs::write(&manifest, course::read_text(&manifest).unwrap() + hole).unwrap();
+    assert_eq!(holes_of(&stamper().files(&all).unwrap().0).len(), holes_of(&published).len() + 1);
+    let next = next_release(stamper(), &published);
+    assert_eq!(holes_of(&next), holes_of(&published));
+    assert!(!String::from_utf8_lossy(&next[Path::new("labs/parts/2b.toml")].bytes).contains("read::serve"));
 }
 
 #[test]

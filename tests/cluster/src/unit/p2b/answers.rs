@@ -156,7 +156,7 @@ pub fn answers_match_their_entries() -> Check {
 /// > Every peer applies each entry once, in log order, with the same result. Applying must not depend on the
 /// > clock, on randomness, or on which peer is the leader.
 const APPLIES_EVERY_ENTRY: Promise = Promise::new(
-    "2b-store.md#invariants-to-keep-in-mind",
+    "2b-store.md#invariants-to-keep-in-mind, 2b-store.md#apply",
     "a committed write is applied even if no callback waits for it, whichever other commands are waiting",
     "a new leader would lose the writes that its predecessor has acknowledged",
 );

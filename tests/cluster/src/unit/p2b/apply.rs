@@ -224,7 +224,7 @@ pub fn restart_applies_what_is_missing() -> Check {
 
 /// > Every peer applies each entry once, in log order, with the same result.
 const IN_ORDER: Promise = Promise::new(
-    "2b-store.md#invariants-to-keep-in-mind",
+    "2b-store.md#invariants-to-keep-in-mind, 2b-store.md#batch",
     "a value written by an entry stays until a later entry changes it",
     "old values would overwrite newer ones",
 );

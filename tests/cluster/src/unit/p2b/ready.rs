@@ -63,7 +63,7 @@ fn send_follower_messages(store: &mut Store) -> Check {
 ///
 /// > Adds everything in `ready` that must be persisted to the round's writes.
 const SENT_STATE_SURVIVES: Promise = Promise::new(
-    "2b-store.md#invariants-to-keep-in-mind, 2b-store.md#ready, \
+    "2b-store.md#invariants-to-keep-in-mind, 2b-store.md#sync, 2b-store.md#ready, \
      kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state",
     "a vote or acknowledgement that was sent survives a power loss at any later moment",
     "a term could have two leaders, or a committed entry could be lost",
@@ -133,7 +133,7 @@ fn check_state_survived(sent: &[Message], restarted: &Store) -> Check {
 ///
 /// > The round syncs raftdb exactly if the `Ready` of at least one of its peers requires it.
 const LOG_FIRST: Promise = Promise::new(
-    "2b-store.md#invariants-to-keep-in-mind, 2b-store.md#ready, \
+    "2b-store.md#invariants-to-keep-in-mind, 2b-store.md#sync, 2b-store.md#ready, \
      kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state",
     "entries are applied only after they are durable in the peer's own log",
     "after a power loss the data would be ahead of the log, and the store could not start",
@@ -210,6 +210,12 @@ pub fn nothing_leaves_between_the_halves() -> Check {
         SENDS_AND_APPLIES,
         passed.split_whitespace().eq(["6@6", "7@6", "8@6"]),
         "entries 6 to 8 are written and committed, but the peer sent [{passed}] to the apply FSM"
+    );
+    let applied = peer.applied();
+    ensure!(
+        WAITS_FOR_APPLY,
+        applied <= INIT,
+        "the apply FSM has not run, and is at index {INIT}, but Raft's applied index is {applied}"
     );
     let wrong_term = to_apply.iter().find(|line| !line.ends_with("term 7"));
     advise!(TERM, wrong_term.is_none(), "the peer is in term 7, but {}", wrong_term.map_or("", |line| line));

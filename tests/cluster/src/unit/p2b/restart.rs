@@ -143,7 +143,7 @@ pub fn follower_replays_its_log() -> Check {
 
 /// > If a write or a sync fails, the store stops, and sends no more messages or responses.
 const FAIL_STOP: Promise = Promise::new(
-    "2b-store.md#ready",
+    "2b-store.md#ready, 2b-store.md#sync, 2b-store.md#batch",
     "after a failed write or sync, the store sends no more messages or responses",
     "the contents of the disk are unknown, so anything that the store reports may be false",
 );

@@ -334,7 +334,7 @@ pub fn raft_is_told_that_it_is_applied() -> Check {
 /// > The kvdb batch, which marks the region as Applying a snapshot, must be durable before the raftdb batch
 /// > deletes the old log.
 const SYNCS_KVDB_FIRST: Promise = Promise::new(
-    "2c-store.md#install",
+    "2b-store.md#sync, 2c-store.md#install",
     "kvdb is written and synced with the state Applying before raftdb deletes the old log",
     "in the opposite order, a power loss could leave the log deleted and no record of the snapshot in kvdb",
 );
