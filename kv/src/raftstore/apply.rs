@@ -216,7 +216,8 @@ impl Apply {
     /// Otherwise the restart would skip entries, or apply them again.
     ///
     /// An apply FSM that has applied nothing since the last call adds nothing. From part 2C on, the peer FSM may
-    /// meanwhile have stored the newer apply state of a snapshot.
+    /// meanwhile have stored the newer apply state of a snapshot. [`Apply::set_applied`] sets the field
+    /// `is_unsaved`, for this function to clear.
     pub fn put_apply_state(&mut self, ctx: &mut ApplyContext) {
         if std::mem::take(&mut self.is_unsaved) {
             ctx.batch.put_msg(Cf::Raft, keys::apply_state_key(self.region_id()), &self.apply_state);

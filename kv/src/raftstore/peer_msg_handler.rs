@@ -41,7 +41,8 @@ impl Peer {
         self.apply_proposals.push(Proposal { index, term, callback });
     }
 
-    /// Does the part of a `Ready` that comes before the fsync.
+    /// Does the part of a `Ready` that comes before the fsync. It is called once in each round of this peer, and
+    /// needs `ctx` only to send messages early.
     ///
     /// If Raft has work, `writes` afterwards hold everything that this peer must persist for it, and `self.work`
     /// holds what the peer needs to finish it. Nothing has taken effect that a power failure before the fsync

@@ -52,8 +52,8 @@ pub struct LogExtent {
 ///
 /// The log is *too large* if `applied_index` is at least `raft_log_gc_count_limit` past `first_index`, or if
 /// `bytes` is at least `raft_log_gc_bytes_limit`. Such a log must shrink, even if a follower lags. A shorter log
-/// should keep what the slowest peer needs. A region that gets no writes must stop compacting, although each
-/// compaction adds an entry.
+/// should keep what the slowest peer needs. Each compaction adds an entry, so a shorter log is not compacted for
+/// only a few (`raft_log_gc_threshold`), or a region that gets no writes would compact forever.
 ///
 /// A compaction removes at least one entry. The entries from `last_free_index` on always stay. The log is thus
 /// never empty, and keeps what the apply FSM and the receiver of a snapshot need.

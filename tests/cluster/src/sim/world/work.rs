@@ -10,9 +10,10 @@ use harness::rule::Violation;
 use harness::simulation::{Place, Wrong};
 use kv::batch::Address;
 use kv::clock::{ManualClock, Micros};
-use kv::raftstore::context::StoreEvent;
+use kv::raftstore::context::{PeerStatus, StoreEvent};
 use kv::raftstore::peer_message::PeerMessage;
 use kv::raftstore::system::OpenRound;
+use proto::eraftpb::MessageType;
 use proto::raft_serverpb::RaftMessage;
 use raft::{Role, SnapshotStatus};
 
@@ -377,7 +378,10 @@ impl World<'_> {
             return Ok(());
         }
         let in_flight = self.net.take(slot);
-        if !self.stores[to].is_up() || self.net.links.is_cut(from as u64, to as u64) {
+        if !self.stores[to].is_up()
+            || self.net.links.is_cut(from as u64, to as u64)
+            || self.would_need_a_snapshot(&in_flight)
+        {
             self.log_event(to, LoggedEvent::Lose { number: in_flight.number, to: to as u64 + 1 });
             self.report_lost_message(&in_flight);
             return Ok(());
@@ -386,6 +390,28 @@ impl World<'_> {
             return self.begin_transfer(in_flight);
         }
         self.deliver(in_flight)
+    }
+
+    /// Returns whether a message could make a correct leader ask for a snapshot, in a run that never compacts a log.
+    /// Students write snapshots only in 2C, so such a run loses the message.
+    ///
+    /// The rejection of an append of an earlier term has no hint. If its receiver has been elected again, it may take
+    /// that for a follower with an empty log.
+    fn would_need_a_snapshot(&self, in_flight: &InFlight) -> bool {
+        let RaftMessage { message: Some(message), region_epoch: Some(epoch), region_id, .. } =
+            &in_flight.message
+        else {
+            return false;
+        };
+        let is_rejection = message.reject && message.msg_type() == MessageType::MsgAppendResponse;
+        let has_no_hint = is_rejection && message.index > 0 && message.reject_hint == 0;
+        let is_in_its_term =
+            |peer: &PeerStatus| peer.region.id == *region_id && peer.raft.term == message.term;
+        // A peer without an epoch is uninitialized, and does need a snapshot.
+        has_no_hint
+            && epoch.version > 0
+            && self.plan.knobs.store.log_gc_ticks == 0
+            && self.peer_statuses(in_flight.to).iter().any(is_in_its_term)
     }
 
     /// Passes a message to the router of a running store.
