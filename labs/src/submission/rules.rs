@@ -11,6 +11,7 @@ use course::syntax::crate_folders;
 use course::tree::{Files, MARK};
 
 use super::seals::Sealable;
+use super::sources::Sources;
 
 /// The submission rules of one version of the course.
 #[derive(Clone)]
@@ -90,6 +91,31 @@ impl Rules {
     pub fn trimmed_from(mut self, guided: &Rules) -> Rules {
         self.untrimmed_files = guided.files.clone();
         self
+    }
+
+    /// Returns the rules for a tree that was handed a file complete which has since gained a hole, if `submitted` is
+    /// such a tree. That file stays given, in the version that `guided`, the rules of the guided level, have.
+    ///
+    /// The tree is recognised by a public function that its file has never had, and that the course's code calls.
+    pub fn keeping_given_files(&self, submitted: &Sources, base: &Base<'_>, guided: &Rules) -> Option<Rules> {
+        let mut rules = None;
+        for (file, current) in self.files.iter().filter(|(file, _)| self.is_students(file)) {
+            let text = |bytes| String::from_utf8_lossy(bytes);
+            let handed_out = base.files.get(file).filter(|_| base.is_exact).map(|content| &*content.bytes);
+            let (Some(own), Some(complete)) = (handed_out.or(submitted.get(file)), guided.files.get(file))
+            else {
+                continue;
+            };
+            let (own, current) = (text(own), text(&current.bytes));
+            let mut functions = current.split("pub fn ").skip(1).filter_map(|rest| rest.split_once('('));
+            let has_holes = ["todo!(", ": yours"].iter().any(|mark| text(&complete.bytes).contains(mark));
+            if !has_holes && functions.any(|(name, _)| !own.contains(&format!("fn {name}("))) {
+                let rules: &mut Rules = rules.get_or_insert_with(|| self.clone());
+                rules.files.insert(file.clone(), complete.clone());
+                rules.given_files.insert(file.clone());
+            }
+        }
+        rules
     }
 
     /// Returns the course's files.

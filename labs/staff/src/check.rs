@@ -10,7 +10,6 @@ use course::syntax::{Crates, is_rust};
 use course::tree::{self, MARK};
 use course::{edit, handout};
 use progress::Progress;
-use stamper::level::OpenLevel;
 use stamper::{CARGO_PARTS, CARGO_TESTS, Open, Stamper};
 
 use super::{matrix, planted, switchable, text};
@@ -50,11 +49,11 @@ pub fn check(root: &Path) -> Result<u8> {
     Ok(u8::from(!problems.is_empty()))
 }
 
-/// Reports source files that `labs/parts` does not account for. Each file must contain a function that
-/// students write, be listed as the caller of one, or be in a `restore` list, which makes the grader use the course's
-/// version. A submission could change any other file, and with it the code that the tests rely on.
+/// Reports source files that `labs/parts` does not account for. Each file must either contain a function that
+/// students write, or be in a `restore` list, which makes the grader use the course's version. A submission
+/// could change any other file, and with it the code that the tests rely on.
 fn unlisted_files(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
-    let mut listed = BTreeSet::from_iter(OpenLevel::load(root)?.callers().cloned());
+    let mut listed = BTreeSet::new();
     for part in &stamper.course().parts {
         listed.extend(part.restore.iter().map(PathBuf::from));
         for hole in &part.holes {

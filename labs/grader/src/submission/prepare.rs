@@ -176,6 +176,8 @@ impl Preparer {
             files: origin.handout.as_ref().unwrap_or(rules.files()),
             is_exact: origin.handout.is_some(),
         };
+        let of_older_tree = rules.keeping_given_files(submitted, &base, &self.rules);
+        let rules = of_older_tree.as_ref().unwrap_or(rules);
         let is_given = |file: &Path| rules.is_source(file) && !rules.is_students(file);
         let mut assembly = rules.assemble(submitted, &base, suites)?;
         let mut fallback = None;

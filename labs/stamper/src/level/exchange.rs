@@ -8,7 +8,6 @@
 //! keep = ["kv::…::Apply::exec"]  # items to keep although only the reference solution uses them
 //! interfaces = ["kv/src/a.rs"]   # files that keep all their public items, because later parts need them
 //! remove = ["kv::…::Peer::take"] # items to remove, whatever else would keep them
-//! callers = ["kv/src/poller.rs"] # files without holes that call one of its holes, which older trees lack
 //! pages = ["2b-store.md"]        # pages that get their guided passages if it does not apply
 //! untrue = []                    # passages to remove while it applies
 //!
@@ -40,7 +39,6 @@ pub struct Exchange {
     pub keep: Vec<String>,
     pub interfaces: Vec<PathBuf>,
     pub remove: Vec<String>,
-    pub callers: Vec<PathBuf>,
     pub pages: Vec<String>,
     pub untrue: Vec<Passage>,
     #[serde(rename = "whole")]

@@ -113,11 +113,6 @@ impl OpenLevel {
         self.exchanges.iter().for_each(|exchange| exchange.add_holes_to(course));
     }
 
-    /// Returns the files that have no hole, but are graded as the student submits them.
-    pub fn callers(&self) -> impl Iterator<Item = &PathBuf> {
-        self.exchanges.iter().flat_map(|exchange| &exchange.callers)
-    }
-
     /// Returns this level for one tree, and applies its exchanges to `course`. An exchange applies only if
     /// `may_exchange` accepts all of its parts, and none of its holes is `handed_out` already.
     pub(super) fn for_tree(
