@@ -16,7 +16,7 @@ const SEEDS: u64 = 60;
 /// The simulations and the search of part 2c-raft, in the order in which they run.
 #[rustfmt::skip]
 pub static SIMULATED: &[Test] = &[
-    simulated(PART, "snapshots_of_three", 5, SIMULATION, "three peers compact their logs and catch up through snapshots, despite faults", &SimTest { name: "2c-raft::snapshots_of_three", face: CoreApi::Raw, profile: Profile::SNAPSHOT.of(&[3]) }, SEEDS),
+    simulated(PART, "snapshots_of_three", 4, SIMULATION, "three peers compact their logs and catch up through snapshots, despite faults", &SimTest { name: "2c-raft::snapshots_of_three", face: CoreApi::Raw, profile: Profile::SNAPSHOT.of(&[3]) }, SEEDS),
     simulated(PART, "snapshots_of_five", 4, SIMULATION, "five peers compact their logs and catch up through snapshots, despite faults", &SimTest { name: "2c-raft::snapshots_of_five", face: CoreApi::Raw, profile: Profile::SNAPSHOT.of(&[5]) }, SEEDS),
     searched(PART, "snapshot_walks", 4, SEARCH, "random walks and exhaustive search find no event order in which a snapshot loses an entry", &SearchTest::snapshot("2c-raft::snapshot_walks")),
 ];

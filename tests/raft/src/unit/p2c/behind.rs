@@ -8,7 +8,7 @@ use verdict::{Cost, Rate};
 use crate::unit::fixture::{Peer, Setup};
 use crate::unit::msg::{at, describe_entries, describe_log};
 use crate::unit::net::Net;
-use crate::unit::{Check, Promise, ensure, msg, situations};
+use crate::unit::{Check, Promise, ensure, msg, situations, story};
 
 fn follower(log: &[Term], commit: Index) -> Check<Peer> {
     let mut peer = Setup::raw(1, 3).log(log).hard(4, 0, commit).start()?;
@@ -160,6 +160,58 @@ pub fn longer_log_that_differs_gives_way() -> Check {
             is_installed,
             "a follower had 12 entries, with term {log_term} from index 3 on, and received a snapshot at \
              index 8 of term {term}; {}; its disk holds {log}",
+            peer.describe()
+        );
+    }
+    Ok(())
+}
+
+/// > The snapshot replaces the log on disk too. Every entry after it is new and must be persisted, even if the
+/// > old log had an entry at that index.
+const WRITES_LATER_ENTRIES: Promise = Promise::new(
+    "§7, 2c-snapshots.md#restore",
+    "the entries after a snapshot are returned for persisting, even if the log that it replaced was longer",
+    "the peer would acknowledge or commit entries that a crash loses",
+);
+
+/// The test replaces a log of 12 entries with a snapshot at index 8, while those entries are being written or
+/// afterwards. The peer then gets two entries as a follower, or creates them as the leader.
+pub fn entries_after_a_snapshot_are_written() -> Check {
+    for (is_writing, is_elected) in [(false, false), (false, true), (true, false), (true, true)] {
+        story::forget();
+        let mut peer = follower(&[1, 1], 2)?;
+        peer.answer = peer.call().step(msg::append(2, 1, 4, at(2, 1), &[1; 10], 2));
+        if !is_writing {
+            peer.handle_readys()?;
+        }
+        let outstanding = peer.core.has_ready().then(|| peer.call().ready());
+        peer.answer = peer.call().step(msg::snapshot(3, 1, 5, at(8, 3), &[1, 2, 3]));
+        if let Some(ready) = outstanding {
+            peer.persist_ready(&ready);
+            peer.call().advance(ready);
+        }
+        peer.handle_readys()?;
+        let base = peer.core.storage().durable().base;
+        ensure!(
+            DIVERGENT,
+            base == at(8, 3),
+            "a follower with 12 entries of term 1 received a snapshot at 8@3 (index@term); its disk holds a \
+             snapshot at index {}",
+            base.index
+        );
+        if is_elected {
+            peer.win_election()?;
+            peer.propose("a")?;
+        } else {
+            peer.receive(msg::append(3, 1, 5, base, &[5, 5], 8))?;
+        }
+        let expected = [9, 10].map(|index| at(index, peer.term()));
+        ensure!(
+            WRITES_LATER_ENTRIES,
+            peer.log() == expected,
+            "a snapshot at 8@3 (index@term) replaced 12 entries; the disk should now hold {}, but holds {}; {}",
+            describe_log(&expected),
+            describe_log(&peer.log()),
             peer.describe()
         );
     }
