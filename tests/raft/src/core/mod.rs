@@ -246,6 +246,25 @@ impl Core {
         }
     }
 
+    /// Returns how often the peer's fields and its disk hold `data`. The derived `Hash` visits all of them.
+    pub fn copies_of(&self, data: &[u8]) -> u64 {
+        struct Counter<'a>(&'a [u8], u64);
+        impl Hasher for Counter<'_> {
+            fn write(&mut self, bytes: &[u8]) {
+                self.1 += u64::from(bytes == self.0);
+            }
+
+            fn finish(&self) -> u64 {
+                self.1
+            }
+        }
+        record_or_replay(|| {
+            let mut counter = Counter(data, 0);
+            self.hash_into(&mut counter);
+            counter.finish()
+        })
+    }
+
     fn hash_into(&self, state: &mut impl Hasher) {
         std::mem::discriminant(self).hash(state);
         match self {

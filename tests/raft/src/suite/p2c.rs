@@ -28,7 +28,7 @@ pub static EXACT: &[Test] = &[
     exact(PART, "longer_log_that_differs_gives_way", 1, RESTORE, "a snapshot replaces a longer log that conflicts with it", behind::longer_log_that_differs_gives_way),
     exact(PART, "entries_after_a_snapshot_are_written", 1, RESTORE, "the entries after a snapshot are persisted, even if the log that it replaced was longer", behind::entries_after_a_snapshot_are_written),
     exact(PART, "snapshot_of_an_older_term_changes_nothing", 1, RESTORE, "a snapshot message with an older term does not change the receiver's state", behind::snapshot_of_an_older_term_changes_nothing),
-    exact(PART, "log_shrinks_when_the_host_compacts", 1, COMPACTION, "compacted entries are no longer part of the log", behind::log_shrinks_when_the_host_compacts),
+    exact(PART, "log_shrinks_when_the_host_compacts", 1, COMPACTION, "compacted entries are no longer part of the log, and their memory is freed", behind::log_shrinks_when_the_host_compacts),
     long(PART, "snapshots_are_for_members", 1, RESTORE, "a learner catches up through snapshots, and a peer ignores a snapshot whose membership omits it", meanwhile::snapshots_are_for_members),
     long(PART, "snapshot_makes_a_follower", 1, RESTORE, "in every role, a peer follows the sender of a snapshot, and installs or ignores it as its log requires", installing::snapshot_makes_a_follower),
     long(PART, "newer_snapshot_is_not_lost", 1, RESTORE, "a peer handles every snapshot that arrives while entries or another snapshot are being written", installing::newer_snapshot_is_not_lost),

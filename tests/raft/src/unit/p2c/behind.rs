@@ -1,11 +1,12 @@
 //! Tests of stale snapshots and appends, of log compaction, and of snapshots in a whole group.
 
+use bytes::Bytes;
 use harness::exact::measure;
 use proto::eraftpb::MessageType::{MsgAppendResponse, MsgSnapshot};
-use raft::{Index, Term};
+use raft::{Index, Role, Term};
 use verdict::{Cost, Rate};
 
-use crate::unit::fixture::{Peer, Setup};
+use crate::unit::fixture::{HEARTBEAT, Peer, Setup};
 use crate::unit::msg::{at, describe_entries, describe_log};
 use crate::unit::net::Net;
 use crate::unit::{Check, Promise, ensure, msg, situations, story};
@@ -342,6 +343,49 @@ pub fn log_shrinks_when_the_host_compacts() -> Check {
         describe_log(&peer.log()),
         if is_rejected { "rejected" } else { "accepted" }
     );
+    compacted_entries_are_freed()
+}
+
+/// > A peer must also free its own copies of compacted entries.
+///
+/// > The tests compact 4,000 entries in small steps, and allow half of them to remain in memory.
+const FREES_MEMORY: Promise = Promise::new(
+    "§7, 2c-snapshots.md#compaction",
+    "a peer frees its copies of the entries that the caller has compacted",
+    "its memory would grow with every write, until the store crashes",
+);
+
+/// Tests that neither a follower nor a leader keeps compacted entries in memory.
+fn compacted_entries_are_freed() -> Check {
+    const ENTRIES: u64 = 4_000;
+    const BATCH: usize = 200;
+    const COMMAND: Bytes = Bytes::from_static(b"command");
+    for mut peer in [follower(&[4], 1)?, Setup::raw(1, 1).leader()?] {
+        let is_leader = peer.role() == Role::Leader;
+        for prev in (1..ENTRIES).step_by(BATCH) {
+            story::forget();
+            let last = prev + BATCH as u64;
+            if is_leader {
+                story::note(format!("peer 1 is asked to propose {BATCH} commands"));
+                for _ in 0..BATCH {
+                    peer.answer = peer.core.propose(COMMAND);
+                }
+            } else {
+                let mut append = msg::append(2, 1, 4, at(prev, 4), &[4; BATCH], last);
+                append.entries.iter_mut().for_each(|entry| entry.data = COMMAND);
+                peer.receive(append)?;
+            }
+            peer.tick(HEARTBEAT)?;
+            peer.compact(last);
+        }
+        let copies = peer.core.copies_of(&COMMAND);
+        ensure!(
+            FREES_MEMORY,
+            copies <= ENTRIES / 2,
+            "the caller compacted {ENTRIES} entries, {BATCH} at a time, but the fields of peer 1 still hold \
+             {copies} entries"
+        );
+    }
     Ok(())
 }
 
