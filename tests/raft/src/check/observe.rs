@@ -16,7 +16,7 @@ pub enum Change {
     None,
     /// The call into the peer that is being checked appended or replaced log entries, starting at this index.
     From(Index),
-    /// A snapshot at this position replaced the log.
+    /// A snapshot at this position replaced the log, or the entries up to it.
     Restored(LogId),
 }
 
@@ -108,7 +108,9 @@ pub fn log_change(view: &PeerView, input: Input<'_>, post: &Status, core: &Core)
     if let Input::Step(message) = input {
         if let Some(snapshot) = &message.snapshot {
             let id = snapshot_id(snapshot);
-            if post.last == id && (last != id || post.first_index > view.now.first_index) {
+            // Only committed entries are compacted, so nothing else moves the start of the log this far.
+            let starts_after = id.index > view.now.commit && post.first_index == id.index + 1;
+            if starts_after || (post.last == id && last != id) {
                 return Change::Restored(id);
             }
         }
@@ -169,7 +171,12 @@ pub fn update_view(
         view.ready_record.snapshot = Some(id);
         view.ready_record.committed = id.index;
         view.ready_record.unstable_from = (CLEAN, CLEAN);
-        view.conf_changes.clear();
+        view.conf_changes.retain(|index| (id.index + 1..=post.last.index).contains(index));
+        // The snapshot replaces the log on disk, so the entries that the peer keeps must be written again.
+        for index in id.index + 1..=post.last.index {
+            view.log.push(core.log_term(index).unwrap_or_default());
+            view.mark_dirty(index, index);
+        }
     }
     if let Change::From(from) = change {
         let lowest = match input {
@@ -186,6 +193,15 @@ pub fn update_view(
         view.conf_changes.retain(|&index| index < from);
         for index in from..=post.last.index {
             view.log.push(core.log_term(index).unwrap_or_default());
+        }
+    }
+    let compacted = core.storage().view().base.index;
+    if matches!(input, Input::Tick) && post.role == Role::Leader && compacted > 0 {
+        // A snapshot may take the place of a member's heartbeats, and takes time to generate and to arrive.
+        for member in view.group.members().iter() {
+            if core.progress(member).is_some_and(|progress| progress.matched < compacted) {
+                view.leader_record.ticks_since_sent.clear(member);
+            }
         }
     }
     if let Input::ApplyConfChange(_, change) = input {

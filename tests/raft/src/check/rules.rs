@@ -96,9 +96,9 @@ rules! {
         why "stale votes and acknowledgements would be counted, and a deposed leader could affect the \
              current term"
     SNAPSHOT_SOUND "R21" Safety "relation" "§7, 2c-snapshots.md#restore" "a snapshot never loses entries"
-        promised "a snapshot is installed only if it is ahead of the commit index and the log does not hold \
-                  its last entry. It covers exactly the committed entries up to its index, and is returned \
-                  in a Ready for the caller to install"
+        promised "a snapshot is installed only if it is ahead of the commit index, and the later entries \
+                  remain if the log holds its last entry. It covers exactly the committed entries up to its \
+                  index, and is returned in a Ready for the caller to install"
         why "a stale snapshot would roll the state machine back, and a snapshot that covers a prefix of the \
              log would delete the acknowledged entries after it"
     COMPACTION "R22" Contract "relation" "§7, 2c-snapshots.md#compaction" "only committed entries are compacted"
@@ -207,7 +207,7 @@ rules! {
         why "a group whose leader has failed would never elect another"
     MEMBERS_HEAR "R47" Contract "relation" "§5.2, 2a-election.md#heartbeats" "a leader contacts every member regularly"
         promised "a leader sends each member a heartbeat or an append at least every heartbeat_ticks ticks, \
-                  whatever the state of that member's log"
+                  unless that member may need a snapshot"
         why "a member that receives nothing campaigns against a live leader, or never learns the commit \
              index"
 

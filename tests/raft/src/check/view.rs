@@ -279,7 +279,6 @@ impl PeerView {
             // Entries of the outstanding write were replaced. The core cannot tell how much of that write is
             // valid, so it may repeat all of it.
             low = low.min(first);
-            assert!(first <= last.index);
         }
         ready_record.unstable_from =
             (ready_record.unstable_from.0.min(low), ready_record.unstable_from.1.min(from));

@@ -24,13 +24,15 @@ pub fn check_snapshot_install(settings: &RuleSettings, case: &Transition<'_>) ->
     )?;
     ensure(!case.acted_as_leader(), "was accepted by the leader itself")?;
     ensure(id.index > case.pre.commit, "is not ahead of the commit index, but replaced the log")?;
-    let last = case.view.log.last_id().index;
-    let has_later_entries = case.view.log.term(id.index) == Some(id.term) && last > id.index;
-    ensure(
-        !has_later_entries,
-        "covers only a prefix of the log, but the entries after it, which may be acknowledged, were \
-         discarded",
-    )?;
+    if case.view.log.term(id.index) == Some(id.term) {
+        ensure(
+            case.post.last == case.view.log.last_id(),
+            "covers only a prefix of the log, but the entries after it, which may be acknowledged, were \
+             discarded",
+        )?;
+    } else {
+        ensure(case.post.last == id, "does not match the log, but the log has entries after it")?;
+    }
     ensure(case.post.commit >= id.index, "was accepted, but the commit index stayed below its index")?;
     let Some(snapshot) = case.message().and_then(|message| message.snapshot.as_ref()) else { return Ok(()) };
     let conf_state = snapshot.metadata.as_ref().and_then(|meta| meta.conf_state.clone()).unwrap_or_default();

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use proto::eraftpb::MessageType::{MsgAppendResponse, MsgRequestVote, MsgRequestVoteResponse};
 use proto::eraftpb::{Entry, Message};
-use raft::{Config, Index, NONE, PeerId, Ready, Role, Status, Term};
+use raft::{Config, Index, LogId, NONE, PeerId, Ready, Role, Status, Term};
 use verdict::Layers;
 
 use crate::check::{self, Checker, Violation, describe_status};
@@ -303,7 +303,10 @@ impl Driver {
             installed.is_some() || after == before,
             "advance moved the applied index of peer {ID} from {before} to {after}"
         );
-        if let Some(written) = written.filter(|id| self.core().log_term(id.index) == Some(id.term)) {
+        // The entries after a newer snapshot must be written again.
+        let has_snapshot = self.status().first_index > self.host.disk().view().base.index + 1;
+        let is_in_log = |id: &LogId| !has_snapshot && self.core().log_term(id.index) == Some(id.term);
+        if let Some(written) = written.filter(is_in_log) {
             let tail = self.core().unwritten();
             let has_left = tail.first().is_none_or(|first| first.index > written.index);
             ensure!(
