@@ -29,6 +29,14 @@ const MAJORITY_ELECTS: Scoped = Promise::new(
     "the group would have no leader",
 ).needed();
 
+/// > A leader commits an entry once a majority has stored it and the entry is from the leader's own term
+const COMMITS: Scoped = Promise::new(
+    "§5.3, 2a-replication.md#commit",
+    "a leader that can reach a majority commits the commands that are proposed to it",
+    "no command would ever be applied",
+)
+.needed();
+
 /// A group of peers.
 pub struct Net {
     /// The peers, by id.
@@ -194,6 +202,23 @@ impl Net {
     pub fn propose(&mut self, id: PeerId, data: &str) -> Check {
         self.peer(id).propose(data)?;
         self.settle()
+    }
+
+    /// Proposes an entry on the leader `id`, and fails unless it is committed within two heartbeat intervals.
+    pub fn commit(&mut self, id: PeerId, data: &str) -> Check {
+        let index = self.peer(id).status().last.index + 1;
+        self.propose(id, data)?;
+        if self.peer(id).commit() < index {
+            self.run_heartbeats(id, 2)?;
+        }
+        ensure!(
+            COMMITS,
+            self.peer(id).commit() >= index,
+            "the command {data} was proposed to leader {id}, but index {index} is not committed two heartbeat \
+             intervals later; state now: {}",
+            self.describe()
+        );
+        Ok(())
     }
 
     /// Crashes peer `id` and restarts it from its disk.

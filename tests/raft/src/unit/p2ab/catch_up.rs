@@ -291,14 +291,15 @@ pub fn returning_follower_catches_up() -> Check {
     ensure!(
         REJOINS,
         models[1].entries() == peer.disk_entries(),
-        "the leader has 23 entries; 4 heartbeat intervals later, follower 3 holds {follower_log}; {}",
+        "4 heartbeat intervals after its return, follower 3 holds {follower_log}; {}",
         msg::compare_entries(&peer.disk_entries(), models[1].entries())
     );
     ensure!(
         REJOINS,
         models[1].commit == 23,
-        "all entries are committed; the commit index of follower 3 is {}",
-        models[1].commit
+        "all 23 entries should be committed; the commit index of follower 3 is {}, and the leader's is {}",
+        models[1].commit,
+        peer.commit()
     );
     ensure!(REJOINS, ids(&[1, 1]).iter().all(|id| peer.log().contains(id)), "the leader's log changed");
     situations::catch_up_in_other_groups()

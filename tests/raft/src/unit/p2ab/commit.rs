@@ -308,8 +308,7 @@ pub fn heartbeat_commit_stays_within_match() -> Check {
             ensure!(
                 WITHIN_MATCH,
                 is_within_match,
-                "index 5 is committed, and follower 3 is known to have {match_index} entries, but the leader \
-                 sent it {}",
+                "follower 3 has acknowledged {match_index} entries, but the leader sent it {}",
                 msg::describe(heartbeat)
             );
         }
@@ -367,7 +366,9 @@ pub fn leader_applies_in_order() -> Check {
     ensure!(
         APPLIED_ONCE_IN_ORDER,
         applied == log,
-        "entries 1 to 6 are committed; the state machine applied {applied_text}"
+        "the leader's log is {}, and its commit index is {}; the state machine applied {applied_text}",
+        msg::describe_log(&peer.log()),
+        peer.commit()
     );
     Ok(())
 }

@@ -484,7 +484,7 @@ pub fn follower_applies_in_order() -> Check {
     ensure!(
         APPLIES,
         is_applied_in_order,
-        "6 entries are committed; the state machine applied {applied_text}"
+        "the appends carried 6 entries and the commit index 6; the state machine applied {applied_text}"
     );
     situations::check_appends(situations::FOLLOWERS)
 }

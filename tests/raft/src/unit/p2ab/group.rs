@@ -92,7 +92,7 @@ const MAJORITY_SIDE: Promise = Promise::new(
 pub fn minority_leader_gives_way() -> Check {
     let mut net = Net::bare(5)?;
     net.elect(1)?;
-    net.propose(1, "a")?;
+    net.commit(1, "a")?;
     net.run_heartbeats(1, 1)?;
     for (a, b) in [(1, 3), (1, 4), (1, 5), (2, 3), (2, 4), (2, 5)] {
         net.cut(a, b);
@@ -189,8 +189,9 @@ pub fn new_leader_commits_what_was_left() -> Check {
     ensure!(
         NEW_LEADER_COMMITS,
         commit == 4,
-        "leader 2 has the command b at index 3 and its own empty entry at index 4, and member 3 follows it; \
-         the commit index is {commit}"
+        "leader 2 should have committed the command b at index 3 with its own empty entry at index 4; its log \
+         is {}, and its commit index is {commit}",
+        describe_log(&net.peer(2).log())
     );
     let applied = net.applied_data(3);
     ensure!(NEW_LEADER_COMMITS, applied == ["a", "b"], "follower 3 applied the commands {applied:?}");
@@ -211,7 +212,7 @@ pub fn peer_without_committed_entries_is_not_elected() -> Check {
     let mut net = Net::bare(3)?;
     net.elect(1)?;
     net.isolate(3);
-    net.propose(1, "a")?;
+    net.commit(1, "a")?;
     net.heal();
     for _ in 0..3 {
         net.campaign(3)?;
@@ -229,7 +230,7 @@ pub fn peer_without_committed_entries_is_not_elected() -> Check {
     ensure!(
         STALE_CANDIDATE,
         net.leaders() == [2],
-        "candidate 2 has the whole log, and campaigned; state now: {}",
+        "candidate 2 campaigned after the command a was committed; state now: {}",
         net.describe()
     );
     net.run_heartbeats(2, 3)?;
@@ -254,7 +255,7 @@ const REJOINS: Promise = Promise::new(
 pub fn returning_peer_does_not_stop_the_group() -> Check {
     let mut net = Net::bare(3)?;
     net.elect(1)?;
-    net.propose(1, "a")?;
+    net.commit(1, "a")?;
     net.run_heartbeats(1, 1)?;
     net.isolate(3);
     for _ in 0..8 * ELECTION {
@@ -308,7 +309,7 @@ pub fn committed_entries_survive_crashes() -> Check {
     net.elect(1)?;
     net.isolate(3);
     for data in ["a", "b"] {
-        net.propose(1, data)?;
+        net.commit(1, data)?;
     }
     let before = net.peer(1).log();
     for id in 1..=3 {

@@ -119,7 +119,7 @@ pub fn answer_that_commits_nothing_is_no_news() -> Check {
         ensure!(
             NO_BROADCAST_WITHOUT_COMMIT,
             sent.is_empty(),
-            "entry 2 was already committed when follower {follower} acknowledged it, but the leader sent \
+            "a majority already had entry 2 when follower {follower} acknowledged it, but the leader sent \
              other followers {}",
             msg::describe_all(&sent)
         );
@@ -141,7 +141,7 @@ fn late_probe_response_causes_no_broadcast() -> Check {
     ensure!(
         NO_BROADCAST_WITHOUT_COMMIT,
         is_only_to_responder,
-        "entry 1 was already committed when follower 2 acknowledged it, but the leader sent {}",
+        "a majority already had entry 1 when follower 2 acknowledged it, but the leader sent {}",
         msg::describe_all(&sent)
     );
     Ok(())

@@ -150,7 +150,7 @@ pub fn committed_entries_are_handed_out_once() -> Check {
     ensure!(
         COMMITTED_RETURNED_ONCE,
         returned == [1, 2, 3, 4],
-        "4 entries were committed and none was reported as applied; the Readys returned the indexes \
+        "the appends carried the commit index 4, and no entry was reported as applied; the Readys returned the indexes \
          {returned:?} for applying"
     );
     for index in [2, 4] {
@@ -262,7 +262,7 @@ pub fn committed_entries_respect_the_limit() -> Check {
         ensure!(
             LIMIT,
             returned_count == 9,
-            "9 entries were committed, but the Readys returned {returned_count} for applying"
+            "an append carried 9 entries and their commit index, but the Readys returned {returned_count} for applying"
         );
     }
     Ok(())

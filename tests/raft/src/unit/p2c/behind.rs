@@ -407,7 +407,7 @@ pub fn absent_peer_catches_up_by_snapshot() -> Check {
     net.propose(1, "a")?;
     net.isolate(3);
     for number in 0..50 {
-        net.propose(1, &format!("p{number}"))?;
+        net.commit(1, &format!("p{number}"))?;
     }
     net.run_heartbeats(1, 1)?;
     for id in [1, 2] {
@@ -423,8 +423,8 @@ pub fn absent_peer_catches_up_by_snapshot() -> Check {
     ensure!(
         CATCHES_UP,
         digests_match,
-        "54 entries are committed, but the state machines differ; the commit indexes are {:?}, and the \
-         digests of the applied entries are {digests:x?}",
+        "follower 3 rejoined 6 heartbeat intervals ago, but the state machines differ; the commit indexes are \
+         {:?}, and the digests of the applied entries are {digests:x?}",
         net.commits()
     );
     let base = net.peer(3).core.storage().durable().base.index;
@@ -462,7 +462,7 @@ pub fn one_snapshot_is_enough() -> Check {
     net.elect(1)?;
     net.isolate(3);
     for number in 0..10 {
-        net.propose(1, &format!("p{number}"))?;
+        net.commit(1, &format!("p{number}"))?;
     }
     net.peer(1).compact(11);
     net.heal();

@@ -112,7 +112,7 @@ pub fn snapshot_is_answered() -> Check {
     ensure!(
         CONTINUES,
         peer.applied == msg::entries(11, &[3]),
-        "entry 11 is committed; the follower applied {applied_text}; {}",
+        "the append carried the commit index 11; the follower applied {applied_text}; {}",
         msg::compare_entries(&msg::entries(11, &[3]), &peer.applied)
     );
     situations::only_owned(situations::check_some_snapshots)
@@ -259,7 +259,7 @@ pub fn snapshot_and_entries_come_together() -> Check {
     ensure!(
         KEEPS_SNAPSHOT_AND_ENTRIES,
         peer.applied == msg::entries(11, &[4]),
-        "index 11 is committed; after the snapshot, the follower applied {applied_text}; {}",
+        "the append carried the commit index 11; after the snapshot, the follower applied {applied_text}; {}",
         msg::compare_entries(&msg::entries(11, &[4]), &peer.applied)
     );
     let mut peer = follower(&[], 0)?;
