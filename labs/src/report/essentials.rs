@@ -39,9 +39,9 @@ pub(super) fn of(result: &TestResult, course: Option<&Course>) -> Vec<Item> {
 
 fn kind_note(kind: FailureKind) -> Option<&'static str> {
     match kind {
-        FailureKind::Harness => {
-            Some("A checker failed with an internal error. This is not a bug in your code: please report it.")
-        }
+        FailureKind::Harness => Some(
+            "A checker failed with an internal error, so this run says nothing about your code. Please report it.",
+        ),
         FailureKind::NotDeterministic => Some(
             "Your code is not deterministic: two runs with the same input differed. Look for iteration over \
              a HashMap, use of the clock, or a random number that does not come from the seed.",

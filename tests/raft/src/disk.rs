@@ -271,11 +271,9 @@ impl Disk {
             index <= self.unsynced_image.applied.index,
             "cannot compact up to index {index}, which is not applied"
         );
-        if index > self.unsynced_image.base.index {
-            let term = self
-                .unsynced_image
-                .term(index)
-                .expect("applied entries after the compacted prefix are in the log");
+        if index > self.unsynced_image.base.index
+            && let Some(term) = self.unsynced_image.term(index)
+        {
             self.push(Write::Compact(LogId { term, index }));
         }
     }
@@ -333,7 +331,7 @@ impl Storage for Disk {
         if low <= self.unsynced_image.base.index {
             return Err(StorageError::Compacted.into());
         }
-        if high > self.unsynced_image.last_index() + 1 {
+        if low.max(high) > self.unsynced_image.last_index() + 1 {
             return Err(StorageError::Unavailable.into());
         }
         let base = self.unsynced_image.base.index + 1;

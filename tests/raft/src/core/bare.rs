@@ -74,8 +74,9 @@ impl Bare {
         self.step(Message { entries: vec![entry], ..self.local_message(MessageType::MsgPropose) })
     }
 
+    /// Does nothing. No test of a bare peer changes the membership, but a faulty peer can create such an entry.
     pub(super) fn apply_conf_change(&mut self, _: Index, _: &ConfChange) -> ConfState {
-        unreachable!("membership changes are tested through RawNode")
+        self.conf_state()
     }
 
     pub(super) fn transfer_leader(&mut self, _: PeerId) {
@@ -86,9 +87,8 @@ impl Bare {
         unreachable!("reads are tested through RawNode")
     }
 
-    pub(super) fn report_snapshot(&mut self, _: PeerId, _: SnapshotStatus) {
-        unreachable!("snapshots are tested through RawNode")
-    }
+    /// Does nothing. No test of a bare peer needs a snapshot, but a faulty peer can send one.
+    pub(super) fn report_snapshot(&mut self, _: PeerId, _: SnapshotStatus) {}
 
     pub(super) fn report_unreachable(&mut self, peer: PeerId) {
         let message = Message { from: peer, ..self.local_message(MessageType::MsgUnreachable) };

@@ -141,7 +141,7 @@ impl Core {
         ask!(self, core => core.propose_conf_change(change))
     }
 
-    /// Calls `RawNode::apply_conf_change`. Not supported if the test drives `Raft` directly.
+    /// Calls `RawNode::apply_conf_change`. Does nothing if the test drives `Raft` directly.
     pub fn apply_conf_change(&mut self, index: Index, change: &ConfChange) -> ConfState {
         ask!(self, core => core.apply_conf_change(index, change))
     }
@@ -162,7 +162,7 @@ impl Core {
         ask!(self, core => core.lease_age().map(|ticks| ticks.0))
     }
 
-    /// Calls `RawNode::report_snapshot`. Not supported if the test drives `Raft` directly.
+    /// Calls `RawNode::report_snapshot`. Does nothing if the test drives `Raft` directly.
     pub fn report_snapshot(&mut self, peer: PeerId, status: SnapshotStatus) {
         ask!(self, core => core.report_snapshot(peer, status));
     }

@@ -84,6 +84,14 @@ const TIMES_OUT: Scoped = Promise::new(
 )
 .needed();
 
+/// > Every peer returns each committed entry once, in log order
+const APPLIES: Scoped = Promise::new(
+    "2a-replication.md#commit",
+    "a peer commits entries, and returns them for applying",
+    "the state machine would stall, and the log could never be compacted",
+)
+.needed();
+
 /// The Raft extensions that a unit test enables, out of those that a real store uses. Each variant also
 /// enables the extensions of the variants before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -254,7 +262,7 @@ pub struct Peer {
     pub reads: Vec<ReadState>,
     /// The result of the last delivered message, campaign or proposal.
     pub answer: Result<()>,
-    api: CoreApi,
+    pub(super) api: CoreApi,
     config: Config,
     outbox: Vec<Message>,
 }
@@ -452,11 +460,20 @@ impl Peer {
         self.take_messages().into_iter().filter(|message| msg::is(message, kind)).collect()
     }
 
-    /// Compacts the log up to `index`, which must be applied.
-    pub fn compact(&mut self, index: Index) {
+    /// Compacts the log up to `index`. Fails unless that entry is applied.
+    pub fn compact(&mut self, index: Index) -> Check {
+        let applied = self.core.storage().view().applied.index;
+        ensure!(
+            APPLIES,
+            applied >= index,
+            "the entries up to index {index} should be applied by now, but they were returned for applying only \
+             up to {applied}; state now: {}",
+            self.describe()
+        );
         story::note(format!("the log of peer {} is compacted up to {index}", self.id()));
         self.core.storage_mut().compact(index);
         self.core.storage_mut().sync();
+        Ok(())
     }
 
     /// Crashes the peer and restarts it from its disk. The state machine keeps its applied index.

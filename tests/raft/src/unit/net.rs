@@ -8,6 +8,7 @@ use raft::{Index, PeerId, Role};
 
 use super::fixture::{Peer, Setup};
 use super::{Check, Promise, Scoped, ensure, msg, story};
+use crate::core::CoreApi;
 
 /// Maximum number of deliveries while a test waits for the group to become idle. The test fails beyond it,
 /// and no correct group reaches it.
@@ -34,6 +35,17 @@ const COMMITS: Scoped = Promise::new(
     "§5.3, 2a-replication.md#commit",
     "a leader that can reach a majority commits the commands that are proposed to it",
     "no command would ever be applied",
+)
+.needed();
+
+/// > A new leader starts each follower with `matched` 0, and with `next` just after the last index of the log
+/// > with which it was elected.
+///
+/// > A log need not start at index 1
+const NEEDS_NO_SNAPSHOT: Scoped = Promise::new(
+    "§5.3, 2a-replication.md#progress, 2a-replication.md#log",
+    "a leader sends entries to a follower whose log matches its own, even if the logs do not start at index 1",
+    "in a store, every new leader would copy its whole state machine to each follower",
 )
 .needed();
 
@@ -111,6 +123,12 @@ impl Net {
         for _ in 0..DELIVERIES_MAX {
             let Some(message) = wire.pop_front() else { return Ok(()) };
             let (from, to, kind) = (message.from, message.to, message.msg_type());
+            ensure!(
+                NEEDS_NO_SNAPSHOT,
+                kind != MessageType::MsgSnapshot || self.peers.values().all(|peer| peer.api == CoreApi::Raw),
+                "no peer lacks a compacted entry, but a leader sent {}",
+                msg::describe(&message)
+            );
             if let Some(peer) = self.peers.get_mut(&to) {
                 peer.receive(message)?;
             }

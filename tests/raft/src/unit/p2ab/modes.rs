@@ -104,9 +104,10 @@ pub fn read_is_confirmed_by_heartbeats() -> Check {
         peer.exchange_with(&mut models)?;
         let responses = msg::of_kind(&models[0].heard, MsgReadIndexResp);
         let is_confirmed = responses.len() == 1
-            && responses
-                .iter()
-                .all(|response| response.index == commit && response.entries[0].data == context);
+            && responses.iter().all(|response| {
+                response.index == commit
+                    && response.entries.first().is_some_and(|entry| entry.data == context)
+            });
         let received_text = msg::describe_all(&models[0].heard);
         ensure!(
             READS,

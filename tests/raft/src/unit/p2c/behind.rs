@@ -33,7 +33,7 @@ pub fn old_snapshot_is_not_installed() -> Check {
     {
         let mut peer = follower(&[1, 1, 1, 2, 2, 3], 5)?;
         if compacted {
-            peer.compact(4);
+            peer.compact(4)?;
         }
         let before = (peer.status(), peer.log());
         peer.answer = peer.call().step(msg::snapshot(2, 1, 4, at(index, term), &[1, 2, 3]));
@@ -314,7 +314,7 @@ const COMPACTED: Promise = Promise::new(
 pub fn log_shrinks_when_the_host_compacts() -> Check {
     let mut peer = Setup::raw(1, 3).log(&[1, 1, 1, 2, 2, 2]).hard(2, 0, 6).start()?;
     for index in [3, 5, 6] {
-        peer.compact(index);
+        peer.compact(index)?;
         let status = peer.status();
         let is_compacted = status.first_index == index + 1 && status.last == at(6, 2);
         ensure!(
@@ -376,7 +376,7 @@ fn compacted_entries_are_freed() -> Check {
                 peer.receive(append)?;
             }
             peer.tick(HEARTBEAT)?;
-            peer.compact(last);
+            peer.compact(last)?;
         }
         let copies = peer.core.copies_of(&COMMAND);
         ensure!(
@@ -412,7 +412,7 @@ pub fn absent_peer_catches_up_by_snapshot() -> Check {
     net.run_heartbeats(1, 1)?;
     for id in [1, 2] {
         let applied = net.peer(id).status().applied;
-        net.peer(id).compact(applied);
+        net.peer(id).compact(applied)?;
     }
     net.heal();
     net.run_heartbeats(1, 4)?;
@@ -464,7 +464,7 @@ pub fn one_snapshot_is_enough() -> Check {
     for number in 0..10 {
         net.commit(1, &format!("p{number}"))?;
     }
-    net.peer(1).compact(11);
+    net.peer(1).compact(11)?;
     net.heal();
     let mut snapshots = 0;
     for _ in 0..30 {

@@ -51,7 +51,7 @@ pub fn group_changes_peer_by_peer() -> Check {
         net.run_heartbeats(1, 1)?;
         if compacted {
             let applied = net.peer(1).status().applied;
-            net.peer(1).compact(applied);
+            net.peer(1).compact(applied)?;
         }
         change_membership(&mut net, 1, &msg::add(4))?;
         for id in 1..=4 {

@@ -171,7 +171,9 @@ impl Run {
                 drop(first.map(|first| inbox.remove(first)));
             }
             Unreachable => group.report_unreachable(slow_member)?,
-            Compact(kept_entries) => group.leader.compact(group.leader.status().last.index - kept_entries)?,
+            Compact(kept_entries) => {
+                group.leader.compact(group.leader.status().last.index.saturating_sub(kept_entries))?
+            }
             Busy(is_busy) => {
                 story::note(format!(
                     "the snapshot of peer {ID} is {}",
