@@ -13,7 +13,7 @@ const TODO_PREFIX: &str = "not yet implemented: ";
 const MESSAGE_BYTES_MAX: usize = 4 << 10;
 
 /// A caught panic.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Panic {
     /// The panic message.
     pub message: String,

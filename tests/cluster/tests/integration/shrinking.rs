@@ -62,7 +62,7 @@ impl Simulation for FakeFailingSimulation {
             && (plan.operations.len() == self.original.operations.len()
                 || rng::mix(played.hash).is_multiple_of(2));
         let fake_failure =
-            Wrong::Panicked(Panic { message: String::new(), place: "test".into() }, Place::default());
+            Wrong::Panicked(Panic { place: "test".into(), ..Panic::default() }, Place::default());
         // Charge each run the same, so that the number of candidates does not depend on the plan's size.
         let cost = verdict::Cost { events: EVENTS_MAX / 30, ..played.cost };
         Played { result: if fails { Err(fake_failure) } else { Ok(()) }, cost, ..played }
