@@ -150,10 +150,7 @@ fn panic_finding(panic: &Panic, location: &Place) -> (FailureKind, Finding) {
         layer: "panic".to_owned(),
         section: "reading-a-failure.md#your-code-panicked".to_owned(),
         promised: "No message, tick or restart makes a peer panic.".to_owned(),
-        seen: format!(
-            "n{} panicked in {} at {}: {}",
-            location.node, location.call, panic.place, panic.message
-        ),
+        seen: format!("n{} panicked in {} at {}", location.node, location.call, panic.describe()),
         why: "A peer that panics is down until it is restarted, and then receives the same input and panics \
              again."
             .to_owned(),

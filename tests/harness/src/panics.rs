@@ -1,16 +1,22 @@
 //! Catches panics of the code under test, together with their source location.
 
 use std::any::Any;
+use std::backtrace::Backtrace;
 use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, PanicHookInfo, catch_unwind};
-use std::sync::Once;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Once};
+
+use verdict::backtrace;
 
 /// The prefix of a `todo!` panic message, before the text that names the unimplemented function.
 const TODO_PREFIX: &str = "not yet implemented: ";
 
 /// Maximum number of bytes kept of a panic message.
 const MESSAGE_BYTES_MAX: usize = 4 << 10;
+
+/// The crates in which students write code.
+const STUDENT_CRATES: [&str; 4] = ["kv", "percolator", "raft", "scheduler"];
 
 /// A caught panic.
 #[derive(Clone, Debug, Default)]
@@ -19,9 +25,20 @@ pub struct Panic {
     pub message: String,
     /// Source file and line, as in `raft/src/log.rs:88`; empty if not known.
     pub place: String,
+    /// The stack, in a student's own run. Its symbols are looked up only for a report.
+    pub stack: Option<Arc<Backtrace>>,
 }
 
 impl Panic {
+    /// Returns the panic's location and message, and the students' functions on its stack.
+    pub fn describe(&self) -> String {
+        let mut symbols = self.stack.as_deref().map(backtrace::symbols).unwrap_or_default();
+        symbols.retain(|symbol| backtrace::is_in(symbol, |name| STUDENT_CRATES.contains(&name)));
+        let paths = backtrace::item_paths(symbols.iter());
+        let functions = if paths.is_empty() { String::new() } else { backtrace::describe(&paths) };
+        format!("{}: {}{functions}", self.place, self.message)
+    }
+
     /// Returns the text of the `todo!` that caused this panic, if one did.
     pub fn not_implemented(&self) -> Option<&str> {
         self.message.strip_prefix(TODO_PREFIX)
@@ -80,14 +97,16 @@ pub fn catch<T>(body: impl FnOnce() -> T) -> Result<T, Panic> {
         // A payload may be anything, and may even panic when it is dropped.
         let message = payload_text(payload.as_ref());
         std::mem::forget(payload);
-        recorded.unwrap_or(Panic { message, place: String::new() })
+        recorded.unwrap_or(Panic { message, ..Panic::default() })
     })
 }
 
 fn record_panic(info: &PanicHookInfo<'_>) {
     let place =
         info.location().map_or(String::new(), |location| format!("{}:{}", location.file(), location.line()));
-    let panic = Panic { message: payload_text(info.payload()), place };
+    // Only a student's own runs set this variable. In the instructor's sandbox, a worker opens no more files.
+    let stack = std::env::var_os("RUST_LOG").map(|_| Arc::new(Backtrace::force_capture()));
+    let panic = Panic { message: payload_text(info.payload()), place, stack };
     // Keep the first panic, which is the cause, and ignore those during unwinding.
     let _ = LAST.try_with(|last| last.borrow_mut().get_or_insert(panic).message.len());
 }
@@ -114,7 +133,7 @@ mod tests {
     #[test]
     fn todo_panic_is_recognised_as_not_implemented() {
         let panic =
-            Panic { message: "not yet implemented: 2aa: raft::Raft::tick".into(), place: String::new() };
+            Panic { message: "not yet implemented: 2aa: raft::Raft::tick".into(), ..Panic::default() };
         assert_eq!(panic.not_implemented(), Some("2aa: raft::Raft::tick"));
     }
 }

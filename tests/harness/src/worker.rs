@@ -376,7 +376,7 @@ fn failure_without_log(kind: FailureKind, test: &str, title: &str, panic: &Panic
         layer: "panic".to_owned(),
         section: String::new(),
         promised: "No call makes the code panic.".to_owned(),
-        seen: format!("panicked at {}: {}", panic.place, panic.message),
+        seen: format!("panicked at {}", panic.describe()),
         why: "Code that panics is down until it is restarted, and then receives the same input and panics \
              again."
             .to_owned(),
@@ -386,6 +386,6 @@ fn failure_without_log(kind: FailureKind, test: &str, title: &str, panic: &Panic
 }
 
 fn unknown_test_failure(test: &str) -> Failure {
-    let panic = Panic { message: format!("there is no test called {test}"), place: String::new() };
+    let panic = Panic { message: format!("there is no test called {test}"), ..Panic::default() };
     internal_error_failure(test, &panic)
 }

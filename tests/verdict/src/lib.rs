@@ -13,6 +13,7 @@
 /// that shares the target directory was built last; see `.cargo/config.toml`.
 const _: Option<&str> = option_env!("TINYKV_TREE");
 
+pub mod backtrace;
 pub mod channel;
 mod extra;
 mod failure;

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::Result;
-use verdict::{Failure, FailureKind, Hang, Job, Record, Run, TestInfo, TestKind, Watchdog};
+use verdict::{Failure, FailureKind, Hang, Job, Record, Run, TestInfo, TestKind, Watchdog, backtrace};
 
 use super::{Runner, Verdict, WorkerReport};
 use crate::grade::worker::{self, Limits, Program};
@@ -19,8 +19,6 @@ use crate::grade::worker::{self, Limits, Program};
 const WALL_FACTOR: u32 = 20;
 /// The number of attempts to get a backtrace. An attempt fails if it interrupts the memory allocator.
 const ATTEMPTS: usize = 3;
-/// Maximum number of the student's functions in a backtrace. The innermost are shown.
-const FRAMES_MAX: usize = 12;
 /// Maximum number of lines in the event log that the hanging call has printed.
 const PRINTED_LINES: usize = 5;
 /// The explanation of a hang whose call was found printing.
@@ -83,8 +81,8 @@ impl Runner<'_> {
     ) -> Result<Option<Failure>> {
         let job = Job::Run(run);
         let Some((hang, printed)) = self.locate_slow_call(program, info, &job)? else { return Ok(None) };
-        let backtrace = student_frames(&hang, &self.course.student_crates());
-        let is_outside_student_code = backtrace.is_empty() && !hang.frames.is_empty();
+        let frames = student_frames(&hang, &self.course.student_crates());
+        let is_outside_student_code = frames.is_empty() && !hang.frames.is_empty();
         if is_outside_student_code || self.has_hung.swap(true, Ordering::Relaxed) {
             return Ok(None);
         }
@@ -100,11 +98,9 @@ impl Runner<'_> {
                 interrupted_run.findings.first().map(|call| format!("\nThe last call, at {}", call.seen)),
             );
         }
-        match backtrace.is_empty() {
+        match frames.is_empty() {
             true => observed += "\nNo backtrace could be taken. Use `make debug`, and press Ctrl-C.",
-            false => {
-                observed += &format!("\nBacktrace, innermost function first:\n  {}", backtrace.join("\n  "))
-            }
+            false => observed += &backtrace::describe(&frames),
         }
         let mut event_log = interrupted_run.map(|interrupted_run| interrupted_run.story).unwrap_or_default();
         let printed: Vec<&str> = printed.lines().collect();
@@ -158,32 +154,11 @@ fn rerun_with_watchdog(
 /// Returns the frames of `hang` that are in the students' `crates`. For a blocked call, the function that
 /// they wait in comes first.
 fn student_frames(hang: &Hang, crates: &BTreeSet<&str>) -> Vec<String> {
-    let is_students = |frame: &String| {
-        frame.trim_start_matches('<').split_once("::").is_some_and(|(name, _)| crates.contains(name))
-    };
+    let is_students = |frame: &String| backtrace::is_in(frame, |name| crates.contains(name));
     let Some(innermost) = hang.frames.iter().position(is_students) else { return Vec::new() };
     let blocking_frame = hang.frames[..innermost].last().filter(|_| hang.is_blocked);
     let frames = blocking_frame.into_iter().chain(hang.frames.iter().filter(|frame| is_students(frame)));
-    let mut frames: Vec<String> = frames.map(|frame| item_path(frame)).collect();
-    frames.dedup();
-    frames.truncate(FRAMES_MAX);
-    frames
-}
-
-/// Converts a symbol such as `raft::election::<impl raft::raft::Raft>::campaign::{{closure}}` to the path by
-/// which the course names the function: `raft::election::Raft::campaign`.
-fn item_path(symbol: &str) -> String {
-    let symbol = symbol.trim_end_matches("::{{closure}}");
-    let method = symbol.split_once("<impl ").and_then(|(module, rest)| {
-        let (owner, function) = rest.rsplit_once(">::")?;
-        let owner = owner.rsplit(" for ").next()?.split('<').next()?.rsplit("::").next()?;
-        Some(format!("{module}{owner}::{function}"))
-    });
-    let trait_method = || {
-        let (owner, rest) = symbol.strip_prefix('<')?.split_once(" as ")?;
-        Some(format!("{}::{}", owner.split('<').next()?, rest.rsplit_once(">::")?.1))
-    };
-    method.or_else(trait_method).unwrap_or_else(|| symbol.to_owned())
+    backtrace::item_paths(frames)
 }
 
 #[cfg(test)]
@@ -194,22 +169,22 @@ mod tests {
     fn a_hang_backtrace_shows_student_frames_and_the_blocking_call() {
         let mut hang = Hang::default();
         hang.frames = [
-            "std::sys::sync::mutex::futex::Mutex::lock_contended",
-            "std::sync::poison::mutex::Mutex<T>::lock",
-            "raft::follower::<impl raft::raft::Raft<S>>::handle_append::{{closure}}",
-            "core::option::Option<T>::map",
-            "raft::follower::<impl raft::raft::Raft<S>>::handle_append",
-            "<raft::raft::Raft<S> as core::clone::Clone>::clone",
-            "raft_tests::core::Core::step",
+            "<std::sys::sync::mutex::futex::Mutex>::lock_contended",
+            "<std::sync::poison::mutex::Mutex<u64>>::lock",
+            "<raft::raft::Raft<raft_tests::disk::Disk>>::handle_append::{closure#0}",
+            "<core::option::Option<u64>>::map::<u64, fn(u64) -> u64>",
+            "<raft::raft::Raft<raft_tests::disk::Disk>>::handle_append::<fn(u64) -> u64>",
+            "<raft::raft::Raft<raft_tests::disk::Disk> as core::clone::Clone>::clone",
+            "<raft_tests::core::Core>::step",
         ]
         .map(String::from)
         .into();
-        let expected = ["raft::follower::Raft::handle_append", "raft::raft::Raft::clone"];
+        let expected = ["raft::raft::Raft::handle_append", "raft::raft::Raft::clone"];
         assert_eq!(student_frames(&hang, &["raft"].into()), expected);
         hang.is_blocked = true;
         assert_eq!(
             student_frames(&hang, &["raft"].into()),
-            ["std::sync::poison::mutex::Mutex<T>::lock", expected[0], expected[1]]
+            ["std::sync::poison::mutex::Mutex::lock", expected[0], expected[1]]
         );
         assert_eq!(student_frames(&hang, &["kv"].into()), Vec::<String>::new());
     }

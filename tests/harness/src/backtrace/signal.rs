@@ -40,12 +40,7 @@ fn sample_stack<T>(thread: &JoinHandle<T>) -> Option<Vec<String>> {
         sleep(PAUSE);
         CAPTURED.lock().ok()?.take()
     })?;
-    // A frame is printed as its number and its function, and may be followed by a line with its location.
-    let function = |line: &str| {
-        let (number, function) = line.trim_start().split_once(": ")?;
-        number.parse::<u32>().ok().map(|_| function.to_owned())
-    };
-    Some(backtrace.to_string().lines().filter_map(function).collect())
+    Some(verdict::backtrace::symbols(&backtrace))
 }
 
 /// Returns the outer frames that both stacks have.

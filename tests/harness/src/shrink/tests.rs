@@ -33,7 +33,7 @@ impl Simulation for ToySimulation {
     fn play(&self, plan: &Plan, _: Layers, _: bool) -> Played {
         self.runs.fetch_add(1, Ordering::Relaxed);
         let fails = CAUSAL_FAULTS.iter().all(|causal| plan.faults.iter().any(|fault| fault.what == *causal));
-        let cause = Wrong::Panicked(Panic { message: String::new(), place: "toy".into() }, Place::default());
+        let cause = Wrong::Panicked(Panic { place: "toy".into(), ..Panic::default() }, Place::default());
         let (result, cost) =
             (if fails { Err(cause) } else { Ok(()) }, Cost { events: EVENTS, ..Cost::default() });
         Played { result, hash: 0, cost, now: 0, should: Vec::new(), recorder: None }

@@ -148,7 +148,7 @@ pub fn findings(failure: &Wrong, advice: Vec<Violation>) -> (Vec<Finding>, Failu
         Wrong::Broken(violation) => (violation.to_finding(), FailureKind::Broken),
         Wrong::Panicked { panic, node, .. } => {
             let kind = if panic.is_ours() { FailureKind::Harness } else { FailureKind::Panicked };
-            (panic_finding(&panic.message, &panic.place, *node), kind)
+            (panic_finding(panic.describe(), *node), kind)
         }
     };
     let mut findings = vec![first];
@@ -156,7 +156,7 @@ pub fn findings(failure: &Wrong, advice: Vec<Violation>) -> (Vec<Finding>, Failu
     (findings, kind)
 }
 
-fn panic_finding(message: &str, location: &str, node: u64) -> Finding {
+fn panic_finding(seen: String, node: u64) -> Finding {
     Finding {
         rule: "panic".to_owned(),
         title: "the code does not panic".to_owned(),
@@ -164,7 +164,7 @@ fn panic_finding(message: &str, location: &str, node: u64) -> Finding {
         layer: "panic".to_owned(),
         section: "reading-a-failure.md#your-code-panicked".to_owned(),
         promised: "no message, in whatever order, makes a peer panic".to_owned(),
-        seen: format!("{location}: {message}"),
+        seen,
         why: "a panic takes the whole store down, and the store restarts with the same log".to_owned(),
         node,
     }

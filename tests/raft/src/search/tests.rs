@@ -42,3 +42,25 @@ fn visited_set_reports_each_state_as_new_only_once() {
     assert!((0..10_000).all(|digest| visited.insert(digest * 7 + 1)));
     assert!((0..10_000).all(|digest| !visited.insert(digest * 7 + 1)));
 }
+
+#[test]
+fn a_panic_report_names_the_functions_of_the_raft_crate_on_the_stack() {
+    use std::backtrace::Backtrace;
+    use std::hash::{Hash, Hasher};
+
+    struct Capturer(harness::panics::Panic);
+    impl Hasher for Capturer {
+        fn write(&mut self, _: &[u8]) {
+            self.0.stack = Some(Backtrace::force_capture().into());
+        }
+
+        fn finish(&self) -> u64 {
+            0
+        }
+    }
+    let mut capturer = Capturer(Default::default());
+    raft::LogId::default().hash(&mut capturer);
+    let (findings, _) =
+        super::report::findings(&super::failure::Wrong::Panicked { panic: capturer.0, node: 1 }, Vec::new());
+    assert_eq!(findings[0].seen, ": \nBacktrace, innermost function first:\n  raft::types::LogId::hash");
+}

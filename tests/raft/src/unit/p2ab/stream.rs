@@ -187,7 +187,7 @@ pub fn appends_tell_the_commit() -> Check {
             ensure!(
                 APPEND_CARRIES_COMMIT,
                 sent_commit.is_some_and(|sent_commit| (commit..index).contains(&sent_commit)),
-                "index {commit} was committed when entry {index} was proposed, but the append to follower \
+                "a majority had index {commit} when entry {index} was proposed, but the append to follower \
                  {} carried the commit index {sent_commit:?}",
                 model.id
             );
