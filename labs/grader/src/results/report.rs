@@ -137,6 +137,9 @@ pub enum Status {
 pub struct Missing {
     /// The function's item path.
     pub path: String,
+    /// The section of the book that explains the function.
+    #[serde(default)]
+    pub handout: String,
 }
 
 /// The details of a failed test.

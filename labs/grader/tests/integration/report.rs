@@ -91,6 +91,17 @@ fn students_with_the_same_failure_cause_are_grouped() {
 }
 
 #[test]
+fn an_unwritten_function_is_listed_with_its_own_section() {
+    let mut tests = serde_json::from_str::<Value>(RESULT).unwrap()["tests"].take();
+    for test in tests.as_array_mut().unwrap() {
+        test["handout"] = json!("2a-replication.md#search");
+    }
+    let causes = class_page::causes::causes(&[entry("alice", &json!({ "tests": tests }))]);
+    let unwritten = causes.iter().find(|cause| cause.key == "raft::log::RaftLog::append").unwrap();
+    assert_eq!(unwritten.section, "2a-replication.md#append");
+}
+
+#[test]
 fn class_page_lists_every_student_and_escapes_their_markup() {
     let similar_pair = SimilarPair {
         names: ["alice".into(), "<script>bob".into()],

@@ -101,7 +101,11 @@ impl Cause {
 
     fn describe(&mut self, test: &Test) {
         let finding = test.failure.as_ref().and_then(|failure| failure.findings.first());
-        self.section = finding.map_or(&test.handout, |finding| &finding.section).clone();
+        // Tests run in the order of the chapter, and the first one is where the student is stuck.
+        if self.section.is_empty() {
+            let handout = test.missing.as_ref().map_or(&test.handout, |function| &function.handout);
+            self.section = finding.map_or(handout, |finding| &finding.section).clone();
+        }
         match finding {
             Some(finding) => (self.title, self.promised) = (finding.title.clone(), finding.promised.clone()),
             None => merge(&mut self.title, &test.reason_for_instructor()),
