@@ -102,15 +102,21 @@ const IGNORES_OTHER_KEYS: Promise = Promise::new(
     "a key that was never written would have its neighbour's value",
 );
 
-/// The test reads unwritten keys next to keys that sort before them, after them, or share their prefix.
-pub fn neighbours_do_not_count() -> Check {
+/// Keys that sort before those of [`neighbours`], after them, or share their prefix.
+const UNWRITTEN_KEYS: [&[u8]; 4] = [b"k", b"a key of more", b"", b"m"];
+
+fn neighbours() -> MvccRows {
     let rows: Vec<Row> = ["j", "k\u{0}", "kk", "l", "a key of more than eight bytes"]
         .iter()
         .map(|key| write(key, 12, 10, Kind::Put, "other"))
         .collect();
-    let mvcc_rows = MvccRows::of(&rows);
-    for key in ["k", "a key of more", "", "m"] {
-        let key = key.as_bytes();
+    MvccRows::of(&rows)
+}
+
+/// The test reads unwritten keys next to written ones.
+pub fn neighbours_do_not_count() -> Check {
+    let mvcc_rows = neighbours();
+    for key in UNWRITTEN_KEYS {
         let value = mvcc_rows.read(|reader| reader.get_value(key, 20));
         ensure!(
             IGNORES_OTHER_KEYS,
@@ -119,6 +125,13 @@ pub fn neighbours_do_not_count() -> Check {
             show(key),
             value.describe()
         );
+    }
+    Ok(())
+}
+
+fn records_of_neighbours_do_not_count() -> Check {
+    let mvcc_rows = neighbours();
+    for key in UNWRITTEN_KEYS {
         let newest = mvcc_rows.read(|reader| reader.most_recent_write(key));
         ensure!(
             IGNORES_OTHER_KEYS,
@@ -171,7 +184,7 @@ pub fn most_recent_write_is_the_newest() -> Check {
             found.describe()
         );
     }
-    Ok(())
+    records_of_neighbours_do_not_count()
 }
 
 /// > `current_write` returns the write record that contains the transaction's start timestamp. It need not be
@@ -222,7 +235,7 @@ pub fn current_write_by_the_table() -> Check {
             found.describe()
         );
     }
-    Ok(())
+    record_lookups_stop_early()
 }
 
 /// > It must seek directly to the newest record that can matter, and read no more records than it needs.
@@ -241,20 +254,28 @@ const STOPS_EARLY: Promise = Promise::new(
     "a key that is written often would be slower to commit with every write",
 );
 
+/// The number of records that a lookup may read beyond those it needs, to allow for implementations that read
+/// ahead.
+const SLACK: usize = 2;
+
+fn many_versions() -> MvccRows {
+    MvccRows::of(&Vec::from_iter((1..1000).map(|n| write("k", 10 * n + 5, 10 * n, Kind::Put, "x"))))
+}
+
 /// Tests that a lookup in a key with about a thousand versions reads only the records that it needs.
 pub fn reads_what_it_needs() -> Check {
-    /// The number of records that a lookup may read beyond those it needs, to allow for implementations that
-    /// read ahead.
-    const SLACK: usize = 2;
-    let rows: Vec<Row> = (1..1000).map(|n| write("k", 10 * n + 5, 10 * n, Kind::Put, "x")).collect();
-    let all = MvccRows::of(&rows);
-    let (_, pairs_read) = all.read_in(ReadFault::None, |reader| reader.get_value(b"k", 5000));
+    let (_, pairs_read) = many_versions().read_in(ReadFault::None, |reader| reader.get_value(b"k", 5000));
     ensure!(
         READS_LAZILY,
         pairs_read <= 1 + SLACK,
         "to find the version at timestamp 5000, the lookup read {pairs_read} of 999 versions, which is too \
          many"
     );
+    Ok(())
+}
+
+fn record_lookups_stop_early() -> Check {
+    let all = many_versions();
     let (_, pairs_read) = all.read_in(ReadFault::None, |reader| reader.most_recent_write(b"k"));
     ensure!(
         STOPS_EARLY,
