@@ -2,6 +2,7 @@
 //!
 //! - The reference solution is filled in, in the order of each chapter. A test must newly pass after the first
 //!   few functions, and after each task. The tests of finished tasks must keep passing.
+//! - No task may have most of its part's tests, because the tasks before it would then give little feedback.
 //! - A task's tests must also pass for each legal variant of the part's functions.
 //! - The report of the first test that a bug fails should show a difference, and lead to the function.
 //!
@@ -30,6 +31,8 @@ use reports::{Book, Review};
 
 /// The maximum number of functions that a student writes in a part before a test newly passes.
 const FIRST_PASS_MAX: usize = 4;
+/// The largest share of a part's tests that one task may have, if the part has more than two tasks.
+const TASK_PERCENT_MAX: usize = 40;
 /// The share of all bugs in students' functions whose first report must be useful.
 const USEFUL_PERCENT_MIN: usize = 90;
 /// The file that receives the [`Review`] of each bug's first report.
@@ -50,6 +53,7 @@ pub(crate) fn check(root: &Path, scope: &Scope) -> Result<usize> {
         let tasks = Tasks::of(part)?;
         let mut tests =
             Runner::new(build.reference(part), course, &Options::bare(), &|_, _, _| ()).list(&part.id)?;
+        problems += oversized_tasks(part, &tasks, &tests);
         tests.retain(|test| test.kind == TestKind::Unit);
         tests.sort_by_key(|test| tasks.of_test(&test.name));
         let checker = PartChecker { course, build, changed, part, tasks, tests };
@@ -69,6 +73,19 @@ pub(crate) fn check(root: &Path, scope: &Scope) -> Result<usize> {
     // The share is a target for the whole course, not for each part.
     let are_useful = summarize(&reviews) || !scope.parts.is_empty();
     Ok(problems + usize::from(!are_useful))
+}
+
+/// Prints and counts the `tasks` that have too many of the `tests` of `part`.
+fn oversized_tasks(part: &Part, tasks: &Tasks, tests: &[TestInfo]) -> usize {
+    let mut problems = 0;
+    for (number, _) in tasks.numbered() {
+        let count = tests.iter().filter(|test| tasks.of_test(&test.name) == Some(number)).count();
+        let fits = tasks.numbered().count() <= 2 || 100 * count <= TASK_PERCENT_MAX * tests.len();
+        let message = format!("tests: {}", share(count, tests.len()));
+        say(if fits { '✔' } else { '✘' }, &format!("{} task {number}", part.id), &message);
+        problems += usize::from(!fits);
+    }
+    problems
 }
 
 /// Prints the share of useful reports, and returns whether it is large enough.
@@ -123,9 +140,12 @@ impl PartChecker<'_> {
             let mut not_passed = Vec::from_iter(self.tests.iter().map(|test| test.name.as_str()));
             not_passed.retain(|test| self.tasks.of_test(test) <= Some(number) && !now.contains(test));
             let name = format!("{} task {number}", self.part.id);
-            say(if new > 0 { '✔' } else { '✘' }, &name, &format!("newly passing tests: {new}"));
+            // A task that only completes a function adds nothing to the reference solution.
+            let adds_nothing = self.written_after(Some(number)) == self.written_after(Some(number - 1));
+            let has_progress = new > 0 || adds_nothing;
+            say(if has_progress { '✔' } else { '✘' }, &name, &format!("newly passing tests: {new}"));
             not_passed.iter().for_each(|test| say('✘', test, &format!("does not pass after task {number}")));
-            problems += usize::from(new == 0) + not_passed.len() + self.false_positives(number)?;
+            problems += usize::from(!has_progress) + not_passed.len() + self.false_positives(number)?;
             before = now;
         }
         Ok(problems)

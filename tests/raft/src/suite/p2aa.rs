@@ -46,7 +46,7 @@ pub static EXACT: &[Test] = &[
     exact(PART, "leader_does_not_campaign", 1, ROLES, "a leader ignores a request to campaign", roles::leader_does_not_campaign),
     exact(PART, "leader_stays_leader", 1, ROLES, "a leader does not step down or campaign when an election timeout passes", roles::leader_stays_leader),
     exact(PART, "leader_follows_nobody_in_its_term", 1, ROLES, "a leader never follows another leader of the same term", roles::leader_follows_nobody_in_its_term),
-    exact(PART, "heartbeat_is_answered", points(1, 2), HEARTBEATS, "a follower responds to its leader's heartbeats", roles::heartbeat_is_answered),
+    exact(PART, "heartbeat_is_answered", points(1, 2), ROLES, "a follower records the sender of a heartbeat as its leader, and responds", roles::heartbeat_is_answered),
     exact(PART, "beat_sends_heartbeats", 1, HEARTBEATS, "MsgBeat makes a leader send heartbeats immediately", roles::beat_sends_heartbeats),
     exact(PART, "leader_is_known_only_from_its_own_messages", 1, TERMS, "a peer learns who leads a term only from that leader's messages", terms::leader_is_known_only_from_its_own_messages),
     exact(PART, "older_terms_change_nothing", 1, TERMS, "a message with an older term does not change the receiver's state", terms::older_terms_change_nothing),

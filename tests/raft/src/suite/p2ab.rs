@@ -12,6 +12,7 @@ const APPEND: &str = "2a-replication.md#append";
 const CONFLICTS: &str = "2a-replication.md#conflicts";
 const COMMIT: &str = "2a-replication.md#commit";
 const RESPONSES: &str = "2a-replication.md#responses";
+const REJECTIONS: &str = "2a-replication.md#rejections";
 const VOTES: &str = "2a-replication.md#votes";
 const FLOW: &str = "2a-replication.md#flow-control";
 const CHECK_QUORUM: &str = "2a-extensions.md#check-quorum";
@@ -62,15 +63,15 @@ pub static EXACT: &[Test] = &[
     exact(PART, "leader_applies_in_order", 1, COMMIT, "a leader applies each entry once, in order", commit::leader_applies_in_order),
     exact(PART, "nothing_is_applied_before_it_is_committed", 1, COMMIT, "nothing is applied before it is committed", commit::nothing_is_applied_before_it_is_committed),
     exact(PART, "late_success_does_not_lower_match", 1, RESPONSES, "a delayed acknowledgement does not lower a follower's match index", answers::late_success_does_not_lower_match),
-    exact(PART, "late_refusal_changes_nothing", 1, RESPONSES, "a leader ignores a delayed rejection of an append", answers::late_refusal_changes_nothing),
+    exact(PART, "late_refusal_changes_nothing", 1, REJECTIONS, "a leader ignores a delayed rejection of an append", answers::late_refusal_changes_nothing),
     exact(PART, "old_answers_are_not_counted", 1, RESPONSES, "a leader ignores append responses with an older term", answers::old_answers_are_not_counted),
     exact(PART, "match_is_forgotten_at_each_election", 2, RESPONSES, "a newly elected leader resets the match indexes of its followers", answers::match_is_forgotten_at_each_election),
     exact(PART, "followers_ignore_answers", 1, RESPONSES, "a peer that is not the leader ignores append responses", answers::followers_ignore_answers),
     exact(PART, "higher_answer_deposes", 1, RESPONSES, "a leader steps down when it receives a response or any other message with a higher term", answers::higher_answer_deposes),
-    exact(PART, "followers_of_figure_7_catch_up", 1, RESPONSES, "every follower in figure 7 of the Raft paper ends up with the leader's log", catch_up::followers_of_figure_7_catch_up),
-    exact(PART, "refused_append_is_tried_again_at_once", 1, RESPONSES, "a leader retries immediately after an append is rejected", catch_up::refused_append_is_tried_again_at_once),
-    exact(PART, "leader_goes_back_no_further_than_needed", 1, RESPONSES, "after a rejection, a leader backs up no further than the follower's hint", catch_up::leader_goes_back_no_further_than_needed),
-    exact(PART, "gap_in_the_stream_is_closed_at_once", 1, RESPONSES, "a leader immediately resends the entries that a rejection shows to be missing", stream::gap_in_the_stream_is_closed_at_once),
+    exact(PART, "followers_of_figure_7_catch_up", 1, REJECTIONS, "every follower in figure 7 of the Raft paper ends up with the leader's log", catch_up::followers_of_figure_7_catch_up),
+    exact(PART, "refused_append_is_tried_again_at_once", 1, REJECTIONS, "a leader retries immediately after an append is rejected", catch_up::refused_append_is_tried_again_at_once),
+    exact(PART, "leader_goes_back_no_further_than_needed", 1, REJECTIONS, "after a rejection, a leader backs up no further than the follower's hint", catch_up::leader_goes_back_no_further_than_needed),
+    exact(PART, "gap_in_the_stream_is_closed_at_once", 1, REJECTIONS, "a leader immediately resends the entries that a rejection shows to be missing", stream::gap_in_the_stream_is_closed_at_once),
     exact(PART, "answer_that_commits_nothing_is_no_news", 1, RESPONSES, "a response that commits nothing triggers no messages to other followers", stream::answer_that_commits_nothing_is_no_news),
     exact(PART, "lost_appends_are_sent_again", 1, FLOW, "a leader resends entries whose appends were lost", catch_up::lost_appends_are_sent_again),
     exact(PART, "lost_answers_are_made_up_for", 1, FLOW, "replication recovers from lost append responses", catch_up::lost_answers_are_made_up_for),

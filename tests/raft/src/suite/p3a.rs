@@ -38,7 +38,7 @@ pub static EXACT: &[Test] = &[
     exact(PART, "one_change_at_a_time", 2, CONF_CHANGE, "at most one membership change is pending at a time", pending::one_change_at_a_time),
     exact(PART, "new_leader_waits_for_inherited_changes", 2, CONF_CHANGE, "a new leader accepts no membership change until it has applied those already in its log", pending::new_leader_waits_for_inherited_changes),
     exact(PART, "only_a_leader_takes_changes", 1, CONF_CHANGE, "only a leader accepts membership changes", pending::only_a_leader_takes_changes),
-    exact(PART, "no_campaign_before_a_change_is_applied", 1, CONF_CHANGE, "a peer campaigns only after it has applied a committed membership change, and its requests carry its commit index", pending::no_campaign_before_a_change_is_applied),
+    exact(PART, "no_campaign_before_a_change_is_applied", 1, CONF_CHANGE, "a peer campaigns only after it has applied a committed membership change, and vote requests pass on the commit index", pending::no_campaign_before_a_change_is_applied),
     exact(PART, "change_anywhere_in_the_backlog_counts", 1, CONF_CHANGE, "a membership change anywhere among the committed but unapplied entries prevents a campaign", backlog::change_anywhere_in_the_backlog_counts),
     exact(PART, "change_among_other_entries_is_pending", 1, CONF_CHANGE, "a membership change that is proposed in a batch with other entries counts as pending", pending::change_among_other_entries_is_pending),
     exact(PART, "removed_leader_tells_the_others", 1, CONF_CHANGE, "a leader that removes itself announces the commit of its removal before it steps down", members::removed_leader_tells_the_others),

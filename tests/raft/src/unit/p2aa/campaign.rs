@@ -3,7 +3,7 @@
 use proto::eraftpb::MessageType::{MsgRequestVote, MsgRequestVoteResponse};
 use raft::{NONE, PeerId, Role};
 
-use crate::unit::fixture::Setup;
+use crate::unit::fixture::{Peer, Setup};
 use crate::unit::{Check, Promise, ensure, msg};
 
 /// > A peer that starts for the first time is a follower in term 0, with no vote and no known leader.
@@ -20,7 +20,7 @@ pub fn starts_as_follower() -> Check {
         status.role == Role::Follower && (status.term, status.vote, status.leader_id) == (0, NONE, NONE);
     ensure!(FIRST_START, is_initial_state, "{}", peer.describe());
     ensure!(FIRST_START, sent.is_empty(), "the peer sent {}", msg::describe_all(&sent));
-    Ok(())
+    restart_after_a_vote().map(drop)
 }
 
 /// > A peer that restarts is also a follower, with the term and the vote that it had persisted.
@@ -33,8 +33,9 @@ const RESTORES_TERM_AND_VOTE: Promise = Promise::new(
     "a peer that forgets its vote votes again in the same term, and two leaders are elected",
 );
 
-pub fn restart_keeps_term_and_vote() -> Check {
-    let mut peer = Setup::bare(1, 3).hard(5, 2, 0).start()?;
+/// Returns a peer that has restarted in term 5, in which it had voted for candidate 2.
+fn restart_after_a_vote() -> Check<Peer> {
+    let peer = Setup::bare(1, 3).hard(5, 2, 0).start()?;
     let status = peer.status();
     ensure!(RESTORES_TERM_AND_VOTE, status.role == Role::Follower, "after a restart {}", peer.describe());
     ensure!(
@@ -43,6 +44,11 @@ pub fn restart_keeps_term_and_vote() -> Check {
         "the disk holds term 5 and a vote for 2, but {}",
         peer.describe()
     );
+    Ok(peer)
+}
+
+pub fn restart_keeps_term_and_vote() -> Check {
+    let mut peer = restart_after_a_vote()?;
     peer.receive(msg::vote(3, 1, 5, msg::at(0, 0)))?;
     let sent = peer.take_messages_of_type(MsgRequestVoteResponse);
     let granted = sent.iter().any(|response| !response.reject);
@@ -315,8 +321,22 @@ pub fn strangers_have_no_vote() -> Check {
         "the non-members 7, 8 and 9 granted their votes, but the members are 1 to 3; state now: {}",
         peer.describe()
     );
+    peer.win_election()?;
+    let tracked = Vec::from_iter([2, 3, 7].into_iter().filter(|&id| peer.progress(id).is_some()));
+    ensure!(
+        TRACKS_MEMBERS,
+        tracked == [2, 3],
+        "the members are 1 to 3; of the peers 2, 3 and 7, the leader reports a progress for {tracked:?}"
+    );
     Ok(())
 }
+
+/// > `progress` returns its record of each member, and `None` for any other peer.
+const TRACKS_MEMBERS: Promise = Promise::new(
+    "2a-election.md#roles",
+    "a leader has a record of each member, and of no other peer",
+    "the store could not tell how far each member has come",
+);
 
 /// > A peer that is not a voter of the group never campaigns, and its vote is not counted.
 const NOT_A_MEMBER: Promise = Promise::new(
@@ -328,9 +348,14 @@ const NOT_A_MEMBER: Promise = Promise::new(
 
 /// The test covers a removed peer, and an uninitialized peer that does not know its group yet.
 pub fn non_member_never_campaigns() -> Check {
+    non_member_stays_follower(0)
+}
+
+/// Checks that a non-member campaigns neither during `ticks` ticks, nor when it is then told to.
+pub(super) fn non_member_stays_follower(ticks: u32) -> Check {
     for voters in [&[1, 2, 3][..], &[]] {
         let mut peer = Setup::bare(4, 3).voters(voters).start()?;
-        peer.tick(60)?;
+        peer.tick(ticks)?;
         peer.answer = peer.call().campaign();
         peer.handle_readys()?;
         let status = peer.status();
@@ -338,7 +363,7 @@ pub fn non_member_never_campaigns() -> Check {
         ensure!(
             NOT_A_MEMBER,
             is_still_follower,
-            "the members are {voters:?}, and the non-member got 60 ticks, and was then told to campaign; state now: {}",
+            "the members are {voters:?}, and the non-member got {ticks} ticks, and was then told to campaign; state now: {}",
             peer.describe()
         );
         let sent = peer.take_messages();

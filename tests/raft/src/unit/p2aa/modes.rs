@@ -292,5 +292,6 @@ pub fn learners_follow_and_elect_nobody() -> Check {
         learner.describe(),
         msg::describe_all(&requests)
     );
+    super::campaign::non_member_stays_follower(60)?;
     situations::votes_are_counted()
 }

@@ -119,16 +119,28 @@ pub fn leader_stays_leader() -> Check {
 
 /// > The follower restarts its election timer, and responds with a `MsgHeartbeatResponse`.
 const RESPONDS_TO_HEARTBEAT: Promise = Promise::new(
-    "§5.2, 2a-election.md#heartbeats",
+    "§5.2, 2a-election.md#roles",
     "a follower responds to its leader's heartbeat",
     "the leader could not tell which followers are alive, nor notice that one lacks entries",
 );
 
+/// > A follower that receives a `MsgHeartbeat` records the sender as its leader.
+const RECORDS_LEADER: Promise = Promise::new(
+    "§5.2, 2a-election.md#roles",
+    "a follower records the sender of a heartbeat as its leader",
+    "the follower could not redirect clients to the leader",
+);
+
 /// Checks that a heartbeat response goes only to the leader and carries the current term.
 pub fn heartbeat_is_answered() -> Check {
-    let mut peer = Setup::bare(1, 3).hard(2, 0, 0).start()?;
-    peer.receive(msg::heartbeat(2, 1, 3, 0))?;
-    check_heartbeat_response(&mut peer, Role::Follower, 2, 3)
+    for term in [2, 3] {
+        let mut peer = Setup::bare(1, 3).hard(term, 0, 0).start()?;
+        peer.receive(msg::heartbeat(2, 1, 3, 0))?;
+        check_heartbeat_response(&mut peer, Role::Follower, 2, 3)?;
+        let is_following = peer.status().leader_id == 2;
+        ensure!(RECORDS_LEADER, is_following, "after a heartbeat from leader 2, {}", peer.describe());
+    }
+    Ok(())
 }
 
 /// Checks that `peer` has responded to the heartbeat of `leader` in `term`, which it received in `role`.

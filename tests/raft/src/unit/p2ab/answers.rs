@@ -60,7 +60,7 @@ pub fn late_success_does_not_lower_match() -> Check {
 
 /// > A rejection of an index at or below `matched` changes nothing.
 const STALE_REJECTION_IGNORED: Promise = Promise::new(
-    "§5.3, 2a-replication.md#responses",
+    "§5.3, 2a-replication.md#rejections",
     "a rejection at or below the follower's match index is stale, and changes nothing",
     "the next index would fall below the match index, and the leader would send entries or a snapshot that \
      the follower already has",

@@ -11,7 +11,7 @@ use crate::unit::{Check, Promise, ensure, msg, situations};
 /// > After a rejection that is not stale, the leader moves `next` back no further than the hint requires, and
 /// > retries immediately. Every follower in figure 7 of the paper then catches up without waiting for a tick.
 const FIGURE_7: Promise = Promise::new(
-    "§5.3, figure 7, 2a-replication.md#responses",
+    "§5.3, figure 7, 2a-replication.md#rejections",
     "whatever a follower's log looks like, the leader makes it equal to its own: it goes back to where the logs agree, and \
      sends what follows",
     "a follower that missed entries could never catch up",
@@ -63,7 +63,7 @@ pub fn followers_of_figure_7_catch_up() -> Check {
 /// > After a rejection that is not stale, the leader moves `next` back no further than the hint requires, and
 /// > retries immediately.
 const RETRIES: Promise = Promise::new(
-    "§5.3, 2a-replication.md#responses",
+    "§5.3, 2a-replication.md#rejections",
     "after a rejection, the leader lowers the follower's next index and retries immediately",
     "catching up would take one heartbeat interval for each step back, or never end",
 );
@@ -93,7 +93,7 @@ pub fn refused_append_is_tried_again_at_once() -> Check {
 /// > After a rejection that is not stale, the leader moves `next` back no further than the hint requires, and
 /// > retries immediately.
 const HINT: Promise = Promise::new(
-    "§5.3, 2a-replication.md#responses",
+    "§5.3, 2a-replication.md#rejections",
     "a leader backs up no further than a rejection requires, and does not resend entries that the follower \
      is likely to have",
     "a follower that misses two entries could be sent the whole log, or a snapshot",

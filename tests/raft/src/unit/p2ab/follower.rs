@@ -257,6 +257,17 @@ pub fn conflicting_entries_are_replaced() -> Check {
             describe_log(&peer.log())
         );
     }
+    // The log of a store's peer starts after index 5.
+    story::forget();
+    let mut peer = Setup::bare(1, 3).compacted(at(5, 1)).log(&[1, 1, 1]).start()?;
+    peer.receive(msg::append(2, 1, 5, at(6, 1), &[2], 0))?;
+    ensure!(
+        REPLACES_CONFLICTS,
+        peer.log() == [at(6, 1), at(7, 2)] && peer.status().last == at(7, 2),
+        "a follower with the log [6@1 7@1 8@1] received [7@2]; its disk holds {}; {}",
+        describe_log(&peer.log()),
+        peer.describe()
+    );
     Ok(())
 }
 

@@ -206,7 +206,8 @@ pub fn only_a_leader_takes_proposals() -> Check {
 /// > applied index.
 const RESTORES_LOG: Promise = Promise::new(
     "§5.3, figure 2, 2a-replication.md#log",
-    "a restarted peer has exactly the entries, terms and commit index that are on its disk",
+    "a restarted peer has exactly the entries, terms and commit index that are on its disk, and applies \
+     no entry again",
     "committed entries would be lost, or missing entries would be treated as present",
 );
 
@@ -237,7 +238,13 @@ pub fn restart_keeps_the_log() -> Check {
         "nothing happened, yet the disk now holds {}",
         msg::describe_log(&peer.log())
     );
-    peer.take_messages();
+    let peer = Setup::bare(1, 3).log(&log).hard(5, 0, 3).applied(2).start()?;
+    let applied = Vec::from_iter(peer.applied.iter().map(|entry| entry.index));
+    ensure!(
+        RESTORES_LOG,
+        applied.iter().all(|&index| index > 2),
+        "Config::applied is 2, but the peer returned the entries {applied:?} for applying"
+    );
     Ok(())
 }
 

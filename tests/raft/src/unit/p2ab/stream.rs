@@ -21,7 +21,7 @@ fn leader(setup: Setup) -> Check<(Peer, Vec<ModelFollower>)> {
 /// > After a rejection that is not stale, the leader moves `next` back no further than the hint requires, and
 /// > retries immediately.
 const GAP_RESENT_AT_ONCE: Promise = Promise::new(
-    "§5.3, 2a-replication.md#responses",
+    "§5.3, 2a-replication.md#rejections",
     "after a rejection that is not stale, the leader immediately resends the missing entries, even if more \
      appends are in flight",
     "after one lost append, the follower would lag until the next heartbeat",

@@ -332,8 +332,24 @@ fn vote_requests_carry_the_commit_index() -> Check {
              {commit} and commit_term {commit_term}"
         );
     }
+    let mut peer = Setup::raw(1, 3).log(&[1, 2, 3]).start()?;
+    peer.receive(Message { commit: 2, commit_term: 2, ..msg::vote(2, 1, 4, at(2, 2)) })?;
+    ensure!(
+        ADOPTS_COMMIT,
+        peer.commit() == 2,
+        "a vote request said that 2@2 (index@term) is committed; state now: {}",
+        peer.describe()
+    );
     Ok(())
 }
+
+/// > If the receiver is not the leader and its log contains that entry, it raises its own commit index to it.
+const ADOPTS_COMMIT: Promise = Promise::new(
+    "3a-membership.md#conf-change",
+    "a follower commits the entry that a vote request names in `commit` and `commit_term`, if it has that entry",
+    "if only the candidate knows that a membership change is committed, the others keep using the old \
+     membership forever",
+);
 
 /// > A change with `node_id` 0 has no effect.
 const EMPTY_CHANGE_IGNORED: Promise = Promise::new(

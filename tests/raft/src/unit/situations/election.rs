@@ -58,7 +58,7 @@ const GRANTS_VOTE: Scoped = Promise::new(
 .needed();
 /// > The follower restarts its election timer, and responds with a `MsgHeartbeatResponse`.
 const HEARTBEAT: Scoped = Promise::new(
-    "2a-election.md#heartbeats",
+    "2a-election.md#roles",
     "every heartbeat of the current leader gets a heartbeat response",
     "the leader would not notice that the follower is alive",
 )

@@ -88,7 +88,7 @@ const NO_BROADCAST_WITHOUT_COMMIT: Scoped = Promise::new(
 /// > counts only if it refers to the append that the leader is currently trying, not to one that it has
 /// > already retried.
 const STALE: Scoped = Promise::new(
-    "2a-replication.md#responses, 2a-replication.md#conflicts",
+    "2a-replication.md#rejections",
     "a rejection of an append that was acknowledged or already retried does not change the follower's \
      progress",
     "late rejections would undo the leader's progress, or multiply its appends",
@@ -97,14 +97,14 @@ const STALE: Scoped = Promise::new(
 /// > After a rejection that is not stale, the leader moves `next` back no further than the hint requires, and
 /// > retries immediately.
 const RETRIES: Scoped = Promise::new(
-    "2a-replication.md#responses",
+    "2a-replication.md#rejections",
     "when a voter or a learner rejects the latest append, the leader retries immediately",
     "each step back would cost a heartbeat interval",
 )
 .owned_by("2ab::refused_append_is_tried_again_at_once");
 /// > the leader moves `next` back no further than the hint requires
 const BACKS_UP_TO_HINT: Scoped = Promise::new(
-    "2a-replication.md#responses",
+    "2a-replication.md#rejections",
     "after a rejection, the leader goes back no further than the hint requires",
     "the leader would send entries again that the member has",
 )
