@@ -13,7 +13,7 @@
 //! | `trees` | checks that student trees compile and get the right points |
 //! | `hunts` | checks that each bug hunt can be solved with each solution |
 //! | `feedback` | checks that each task makes tests pass, and that reports lead to the planted bugs |
-//! | `stairs` | checks that a task's tests need nothing from a later task, with other Raft cores |
+//! | `stairs` | checks that a task's tests need all of that task and nothing from a later one, with other Raft cores |
 //! | `shrinking` | checks that the reference solution passes the shrunk failing runs of planted bugs |
 //! | [`check_off`] | `make check-off`: question pages and an answer sheet, from the planted bugs |
 //! | [`matrix`] | the kill matrix: which check catches which planted bug |

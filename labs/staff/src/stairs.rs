@@ -1,8 +1,13 @@
-//! Checks that the tasks of the Raft parts are stairs for any design: a task's tests need nothing from a later task.
+//! Checks that the tasks of the Raft parts are stairs for any design: a task's tests need nothing from a later task, and
+//! everything from their own.
 //!
 //! Each independent core in `labs/cores` is built with a [gate](GATE) around its public functions. For one task at
 //! a time, the gate withholds the functions and the types of message that `labs/tasks.toml` lists for later tasks.
-//! A later behaviour that needs neither, such as the commit rule, stays in the core.
+//!
+//! A core with a list of [`changes`] also loses the behaviours of later tasks. A task must then fail without each of its
+//! own, and each of the core's bugs must fail a unit test of its part.
+
+mod changes;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -15,13 +20,15 @@ use course::tasks::Tasks;
 use labs::grade::build::Effort;
 use labs::grade::run::Runner;
 use labs::grade::worker::Program;
-use labs::grade::{self, Status};
+use labs::grade::{self, Options, Status};
 use labs::parallel;
 use stamper::Level;
+use verdict::{TestInfo, TestKind};
 
 use crate::grading::{cause, options_with_seeds, say};
 use crate::scope::Scope;
 use crate::{levels, trees};
+use changes::Change;
 
 /// The source of the module that is added to each core.
 const GATE: &str = include_str!("stairs/gate.rs");
@@ -45,44 +52,103 @@ pub(crate) fn check(root: &Path, scope: &Scope) -> Result<usize> {
         if Level::of_tree(out) != Level::Open || solved.first().is_none_or(|id| id != "2aa") {
             continue;
         }
-        let course = Course::load(out)?;
-        let parts = Vec::from_iter(course.parts.iter().filter(|part| part.suite == "raft"));
-        add_gate(out, &parts)?;
+        let (course, changes) = (&Course::load(out)?, &changes::read(root, core)?);
+        let parts = &Vec::from_iter(course.parts.iter().filter(|part| part.suite == "raft"));
+        changes::insert(out, changes)?;
+        add_gate(out, parts)?;
         let program = grade::program(trees::build(root, core, "raft", Effort::Quick)?.0);
+        let gated = GatedCore { name: core, course, parts, changes, program };
         for part in parts.iter().filter(|part| solved.contains(&part.id) && scope.has_part(&part.id)) {
             for (number, _) in Tasks::of(part)?.numbered() {
-                let mut program = program.clone();
-                program.env.push(("TINYKV_WITHHELD".into(), withheld(&parts, part, number)?.join(",")));
-                problems += check_task(&course, part, number, program, core)?;
+                problems += gated.check_task(part, number)?;
                 checked += 1;
             }
+            let own = changes.iter().filter(|change| change.part == part.id);
+            let missed = parallel::map(own, Options::bare().jobs, |change| gated.check_change(part, change))?;
+            problems += missed.iter().sum::<usize>();
         }
     }
     ensure!(checked > 0, "no task was checked: correct the parts or `--only`");
     Ok(problems)
 }
 
-/// Runs the tests of one task with `program`, and returns the number of those that do not pass.
-fn check_task(course: &Course, part: &Part, number: usize, program: Program, core: &str) -> Result<usize> {
-    let (tasks, options) = (Tasks::of(part)?, options_with_seeds(1));
-    let runner = Runner::new(program, course, &options, &|_, _, _| ());
-    let mut tests = runner.list(&part.id)?;
-    tests.retain(|test| {
-        test.points > 0 && options.kinds.contains(&test.kind) && tasks.of_test(&test.name) == Some(number)
-    });
-    tests.retain(|test| test.name != NEEDS_EQUAL_LOGS);
-    let name = format!("{core}: {} task {number}", part.id);
-    ensure!(!tests.is_empty(), "{name} has no test with points");
-    let mut failed = parallel::map(tests.iter(), options.jobs, |test| runner.test(test))?;
-    failed.retain(|test| test.status != Status::Passed);
-    failed.iter().for_each(|test| say('✘', &name, &format!("{} ({})", test.info.name, cause(test))));
-    if failed.is_empty() {
-        say('✔', &name, &format!("passing tests: {}", tests.len()));
-    }
-    Ok(failed.len())
+/// A core that is built with the gate.
+struct GatedCore<'a> {
+    name: &'a str,
+    course: &'a Course,
+    /// The Raft parts.
+    parts: &'a [&'a Part],
+    changes: &'a [Change],
+    program: Program,
 }
 
-/// Returns what the tasks of `parts` add after the task `number` of `current`, in the words of the gate.
+impl GatedCore<'_> {
+    /// Runs the tests of one task, and returns the number of those that do not pass.
+    fn check_task(&self, part: &Part, number: usize) -> Result<usize> {
+        let options = options_with_seeds(1);
+        let runner = self.runner(self.later(part, number)?, &options);
+        let tests = tests_with_points(&runner, part, Some(number))?;
+        let name = format!("{}: {} task {number}", self.name, part.id);
+        ensure!(!tests.is_empty(), "{name} has no test with points");
+        let mut failed = parallel::map(tests.iter(), options.jobs, |test| runner.test(test))?;
+        failed.retain(|test| test.status != Status::Passed);
+        failed.iter().for_each(|test| say('✘', &name, &format!("{} ({})", test.info.name, cause(test))));
+        if failed.is_empty() {
+            say('✔', &name, &format!("passing tests: {}", tests.len()));
+        }
+        Ok(failed.len())
+    }
+
+    /// Runs the unit tests of the task or the part of `change`, and returns 1 if none of them fails.
+    fn check_change(&self, part: &Part, change: &Change) -> Result<usize> {
+        let mut withheld = change.task.map_or(Ok(Vec::new()), |number| self.later(part, number))?;
+        withheld.push(change.title.clone());
+        let options = Options { kinds: vec![TestKind::Unit], ..Options::bare() };
+        let runner = self.runner(withheld, &options);
+        let name = match change.task {
+            Some(number) => format!("{}: {} task {number} without", self.name, part.id),
+            None => format!("{}: {} with the bug", self.name, part.id),
+        };
+        for test in tests_with_points(&runner, part, change.task)? {
+            if runner.test(&test)?.has_failed() {
+                say('✔', &name, &format!("\"{}\" fails {}", change.title, test.name));
+                return Ok(0);
+            }
+        }
+        say('✘', &name, &format!("\"{}\" fails no unit test", change.title));
+        Ok(1)
+    }
+
+    /// Returns all that the tasks after the task `number` of `current` add, in the words of the gate.
+    fn later(&self, current: &Part, number: usize) -> Result<Vec<String>> {
+        let mut later = withheld(self.parts, current, number)?;
+        for change in self.changes {
+            let order = self.course.part(&change.part)?.order;
+            if change.task.is_some_and(|task| (order, task) > (current.order, number)) {
+                later.push(change.title.clone());
+            }
+        }
+        Ok(later)
+    }
+
+    fn runner<'a>(&'a self, withheld: Vec<String>, options: &'a Options) -> Runner<'a> {
+        let mut program = self.program.clone();
+        program.env.push(("TINYKV_WITHHELD".into(), withheld.join("\n")));
+        Runner::new(program, self.course, options, &|_, _, _| ())
+    }
+}
+
+/// Returns the tests of one `task`, or of the whole `part`, that have points and a kind that `runner` runs.
+fn tests_with_points(runner: &Runner<'_>, part: &Part, task: Option<usize>) -> Result<Vec<TestInfo>> {
+    let (tasks, mut tests) = (Tasks::of(part)?, runner.list(&part.id)?);
+    tests.retain(|test| test.points > 0 && runner.options.kinds.contains(&test.kind));
+    tests.retain(|test| {
+        test.name != NEEDS_EQUAL_LOGS && (task.is_none() || tasks.of_test(&test.name) == task)
+    });
+    Ok(tests)
+}
+
+/// Returns the functions and types of message that the tasks of `parts` add after the task `number` of `current`.
 fn withheld(parts: &[&Part], current: &Part, number: usize) -> Result<Vec<String>> {
     let mut withheld = Vec::new();
     for part in parts {

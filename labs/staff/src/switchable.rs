@@ -31,6 +31,7 @@
 //! own. Such a variant may lose one test for each departure.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -413,6 +414,12 @@ pub fn bodies(stamper: &Stamper, injection: &Injection) -> Result<BTreeMap<Strin
 /// Replaces the only occurrence of `find` in `body` by `replacement`. Whitespace is ignored, so that
 /// reformatting the reference does not break a planted bug.
 pub fn replace(body: &str, find: &str, replacement: &str) -> Result<String> {
+    let Range { start, end } = locate(body, find)?;
+    Ok(format!("{}{replacement}{}", &body[..start], &body[end..]))
+}
+
+/// Returns the bytes of the only occurrence of `find` in `body`, ignoring whitespace.
+pub(crate) fn locate(body: &str, find: &str) -> Result<Range<usize>> {
     let wanted: Vec<char> = find.chars().filter(|c| !c.is_whitespace()).collect();
     ensure!(!wanted.is_empty(), "`find` is empty");
     let letters: Vec<(usize, char)> = body.char_indices().filter(|(_, c)| !c.is_whitespace()).collect();
@@ -427,9 +434,8 @@ pub fn replace(body: &str, find: &str, replacement: &str) -> Result<String> {
             places.len()
         );
     };
-    let start = letters[place].0;
     let (last, c) = letters[place + wanted.len() - 1];
-    Ok(format!("{}{replacement}{}", &body[..start], &body[last + c.len_utf8()..]))
+    Ok(letters[place].0..last + c.len_utf8())
 }
 
 #[cfg(test)]

@@ -2,19 +2,22 @@
 //! this module to the core, and lists what to withhold in `TINYKV_WITHHELD`.
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use proto::eraftpb::{Message, MessageType};
 
-static WITHHELD: LazyLock<String> = LazyLock::new(|| std::env::var("TINYKV_WITHHELD").unwrap_or_default());
+static WITHHELD: LazyLock<BTreeSet<String>> =
+    LazyLock::new(|| std::env::var("TINYKV_WITHHELD").unwrap_or_default().lines().map(String::from).collect());
 
 thread_local! {
     /// The number of calls to the core's public functions that are in progress.
     static DEPTH: Cell<u32> = const { Cell::new(0) };
 }
 
-fn is_withheld(item: &str) -> bool {
-    WITHHELD.split(',').any(|withheld| withheld == item)
+/// Returns whether a function, a type of message or a behaviour is withheld.
+pub fn is_withheld(item: &str) -> bool {
+    WITHHELD.contains(item)
 }
 
 /// A call of a public function that is in progress.

@@ -139,6 +139,11 @@ impl<S: Storage> RaftLog<S> {
         self.persisted = self.persisted.min(before);
     }
 
+    /// Adds a leader's own `entries` to the end of the log.
+    pub(crate) fn extend(&mut self, entries: Vec<Entry>) {
+        self.entries.extend(entries);
+    }
+
     /// Raises the commit index to `index`, but not beyond the last entry of the log.
     pub(crate) fn commit(&mut self, index: Index) {
         self.committed = self.committed.max(index.min(self.last().index));

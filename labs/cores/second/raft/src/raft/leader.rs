@@ -89,7 +89,7 @@ impl<S: Storage> Raft<S> {
         for (entry, index) in entries.iter_mut().zip(self.log.last().index + 1..) {
             (entry.index, entry.term) = (index, self.term);
         }
-        self.log.overwrite(entries);
+        self.log.extend(entries);
         self.advance_commit();
         self.broadcast_appends(false)
     }
