@@ -3,7 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use course::manifest::{Course, Part};
@@ -11,11 +14,39 @@ use course::syntax::{Crates, is_rust};
 use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
 
+/// The coarsest resolution of a file system's timestamps. Two writes within it may leave the same [`Stamp`].
+const TIMESTAMP_RESOLUTION: Duration = Duration::from_secs(2);
+
 /// The source files of the crates in which students write, as they were when last read.
 pub struct Sources {
     root: PathBuf,
     crates: Crates,
     files: BTreeMap<PathBuf, String>,
+    stamps: Mutex<Stamps>,
+}
+
+/// The inode, size, modification time and status change time of a file or folder, if it exists. Unpacking an
+/// archive can preserve the modification time, but not the status change time.
+type Stamp = Option<(u64, u64, [i64; 4])>;
+
+fn stamp(path: &Path) -> Stamp {
+    let file = std::fs::metadata(path).ok()?;
+    Some((file.ino(), file.len(), [file.mtime(), file.mtime_nsec(), file.ctime(), file.ctime_nsec()]))
+}
+
+/// The stamps of the source files and their folders, which save reading the files while nothing changes.
+struct Stamps {
+    of_paths: Vec<(PathBuf, Stamp)>,
+    /// When they were first seen.
+    since: Instant,
+    /// Whether the files were current when these stamps were so old that any further write changes one.
+    are_trusted: bool,
+}
+
+impl Stamps {
+    fn new(of_paths: Vec<(PathBuf, Stamp)>) -> Stamps {
+        Stamps { of_paths, since: Instant::now(), are_trusted: false }
+    }
 }
 
 /// The changes to one file.
@@ -33,21 +64,33 @@ impl Sources {
     /// Reads the source files of the crates in which students write code, in the tree at `root`.
     pub fn read(root: &Path, course: &Course) -> Result<Sources> {
         let crates = Crates::find(root)?.only(&course.student_crates());
-        let mut sources = Sources { root: root.into(), crates, files: BTreeMap::new() };
+        let stamps = Mutex::new(Stamps::new(Vec::new()));
+        let mut sources = Sources { root: root.into(), crates, files: BTreeMap::new(), stamps };
         sources.update();
         ensure!(!sources.files.is_empty(), "found no source folders to watch");
         Ok(sources)
     }
 
-    /// Returns whether no file has been changed, added or deleted since it was read. This compares contents,
-    /// because all files from an archive may have the same date.
+    /// Returns whether no file has been changed, added or deleted since it was read.
     pub fn are_current(&self) -> bool {
-        self.read_files() == self.files
+        let mut stamps = self.stamps.lock().unwrap_or_else(PoisonError::into_inner);
+        if stamps.are_trusted && stamps.of_paths.iter().all(|(path, old)| stamp(path) == *old) {
+            return true;
+        }
+        let is_old = stamps.since.elapsed() > TIMESTAMP_RESOLUTION;
+        let (files, of_paths) = self.read_files();
+        let are_current = files == self.files;
+        if of_paths == stamps.of_paths {
+            stamps.are_trusted = are_current && is_old;
+        } else {
+            *stamps = Stamps::new(of_paths);
+        }
+        are_current
     }
 
     /// Reads the files again, and returns the changes in them.
     pub fn update(&mut self) -> Vec<Edit> {
-        let current = self.read_files();
+        let (current, _) = self.read_files();
         let edit = |(file, text): (&PathBuf, &String)| {
             let old = self.files.get(file).map_or("", String::as_str);
             (old != text).then(|| Edit {
@@ -61,11 +104,14 @@ impl Sources {
         edits
     }
 
-    fn read_files(&self) -> BTreeMap<PathBuf, String> {
-        let mut files = BTreeMap::new();
+    /// Returns the text of each file, and the stamp that each file and folder had before it was read.
+    fn read_files(&self) -> (BTreeMap<PathBuf, String>, Vec<(PathBuf, Stamp)>) {
+        let (mut files, mut stamps) = (BTreeMap::new(), Vec::new());
         let mut folders: Vec<PathBuf> = self.crates.folders().map(Path::to_owned).collect();
         while let Some(folder) = folders.pop() {
-            for entry in std::fs::read_dir(self.root.join(&folder)).into_iter().flatten().flatten() {
+            let full_path = self.root.join(&folder);
+            stamps.push((full_path.clone(), stamp(&full_path)));
+            for entry in std::fs::read_dir(full_path).into_iter().flatten().flatten() {
                 // Editors create lock and backup files with the same extension beside the source file.
                 let name = entry.file_name();
                 if [".", "flycheck_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
@@ -76,12 +122,13 @@ impl Sources {
                 if metadata.is_dir() {
                     folders.push(path);
                 } else if is_rust(&path) {
+                    stamps.push((entry.path(), stamp(&entry.path())));
                     // If an editor is still writing the file, it will change again and be read again.
                     files.insert(path, std::fs::read_to_string(entry.path()).unwrap_or_default());
                 }
             }
         }
-        files
+        (files, stamps)
     }
 }
 
@@ -182,25 +229,46 @@ mod tests {
         );
     }
 
+    fn write(root: &Path, name: &str, text: &str) {
+        let file = root.join(name);
+        std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+        std::fs::write(&file, text).unwrap();
+        std::fs::File::open(file).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+    }
+
+    fn sources_in(root: &Path) -> Sources {
+        write(root, "Cargo.toml", "[workspace]\nmembers = ['raft']");
+        write(root, "raft/Cargo.toml", "[package]\nname = 'raft'");
+        write(root, "raft/src/lib.rs", "mod election;");
+        write(root, "raft/src/election.rs", OLD);
+        let sources = Sources::read(root, &Course::new(vec![part()]).unwrap()).unwrap();
+        assert!(sources.are_current());
+        sources
+    }
+
     #[test]
     fn an_edit_that_keeps_the_modification_time_and_size_is_detected() {
         let root = tempfile::tempdir().unwrap();
-        let write = |name: &str, text: &str| {
-            let file = root.path().join(name);
-            std::fs::create_dir_all(file.parent().unwrap()).unwrap();
-            std::fs::write(&file, text).unwrap();
-            std::fs::File::open(file).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
-        };
-        write("Cargo.toml", "[workspace]\nmembers = ['raft']");
-        write("raft/Cargo.toml", "[package]\nname = 'raft'");
-        write("raft/src/lib.rs", "mod election;");
-        write("raft/src/election.rs", OLD);
-        let mut sources = Sources::read(root.path(), &Course::new(vec![part()]).unwrap()).unwrap();
-        assert!(sources.are_current());
+        let mut sources = sources_in(root.path());
         let new = OLD.replace("a();", "b();");
-        write("raft/src/election.rs", &new);
+        write(root.path(), "raft/src/election.rs", &new);
         assert!(!sources.are_current());
         assert_eq!(sources.update(), [edit(&new)]);
+    }
+
+    #[test]
+    fn idle_files_are_not_read_but_their_next_change_is_detected() {
+        let roots = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let all_sources = roots.each_ref().map(|root| sources_in(root.path()));
+        std::thread::sleep(TIMESTAMP_RESOLUTION + Duration::from_millis(10));
+        for (mut sources, file) in all_sources.into_iter().zip(["raft/src/election.rs", "raft/src/new.rs"]) {
+            assert!(sources.are_current());
+            let files = std::mem::take(&mut sources.files);
+            assert!(sources.are_current(), "the contents must not be compared");
+            sources.files = files;
+            write(&sources.root, file, &OLD.replace("a();", "b();"));
+            assert!(!sources.are_current() && !sources.are_current(), "{file}");
+        }
     }
 
     #[test]

@@ -20,7 +20,7 @@ use crate::{ending, home};
 use edits::Sources;
 
 /// The interval at which `make watch` checks the student's source files for changes.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Runs the tests of `target`, a part or group of parts, again whenever a source file is saved, until the
 /// process is stopped.
