@@ -172,3 +172,50 @@ fn no_row_overlaps_the_next() {
         return [rows.length, rows.slice(1).filter((row, k) => row.top + 4 < rows[k].bottom).length];"#;
     check(&t.finish(Vec::new()), script, "59,0");
 }
+
+#[test]
+fn the_page_opens_at_its_selection_and_says_if_the_address_names_no_event() {
+    let mut trace = long_trace(900);
+    trace.events.push(Event { kind: EventKind::Violation(0), ..trace.events[899].clone() });
+    trace.findings = figure_8().findings;
+    let script = r##"
+        const seen = [];
+        for (const hash of ["", "#e99999"]) {
+          page = await open(`trace.html${hash}`);
+          const isVisible = selected() !== null && isInView(selected());
+          seen.push(`${page.location.hash} ${isVisible} ${find("#notice").textContent.includes("no event #99999")}`);
+        }
+        return seen;"##;
+    check(&trace, script, " true false,#e99999 true true");
+}
+
+#[test]
+fn stepping_keeps_the_selection_in_view_at_twice_the_size() {
+    let script = r#"
+        page = await open("trace.html#e400", { width: 683, height: 330 });
+        return [..."j".repeat(20) + "k".repeat(40)].filter((key) => (press(key), !isInView(selected()))).length;"#;
+    check(&long_trace(900), script, "0");
+}
+
+#[test]
+fn the_search_finds_what_the_rows_show() {
+    let script = r##"
+        page = await open("trace.html#e13");
+        const row = selected().querySelector(".text").textContent;
+        return ["n5 receives", "N5  runs a", row, "n4 receives"].map((words) => {
+          find("#search").value = words;
+          find("#search").dispatchEvent(new page.Event("input"));
+          return find("#matches").textContent.replace("1 of ", "");
+        });"##;
+    check(&panic_after_a_heartbeat(), script, "1 match,1 match,1 match,0 matches");
+}
+
+#[test]
+fn a_hunt_opens_with_the_events_of_all_nodes() {
+    let mut trace = panic_after_a_heartbeat();
+    trace.findings[0].rule.clear();
+    let script = r##"
+        page = await open("trace.html");
+        return find("#causal").getAttribute("aria-pressed");"##;
+    check(&trace, script, "false");
+}

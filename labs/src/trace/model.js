@@ -217,16 +217,11 @@ function stateAt(trace, node, i) {
   return k === null ? trace.before.get(node) || null : trace.events[k];
 }
 
-/** Returns whether `words`, which are in lower case, are in the text of `event`, or are its number. */
-function matches(event, words) {
-  return words !== "" && (event.text.toLowerCase().includes(words) || words === `#${event.number}`);
-}
-
-/** Selects the events to show. No filter hides the selected event, or a match of the search. */
-function visibleEvents(trace, options) {
+/** Selects the events to show. No filter hides the selected event, or one that `matches` the search. */
+function visibleEvents(trace, options, matches) {
   const past = options.causal && trace.violations.length > 0 ? causalPast(trace, options.target) : null;
   return trace.events.filter((event) => {
-    if (event.kind === "Violation" || event.i === options.selected || matches(event, options.search)) return true;
+    if (event.kind === "Violation" || event.i === options.selected || matches(event)) return true;
     if (past && !past.has(event.i)) return false;
     return options.idle || !isIdle(trace, event);
   });

@@ -12,7 +12,9 @@ const trace = readTrace(filter ? ofTransactions(whole, filter) : ofRegion(whole,
 const hasCausalPast = trace.violations.length > 0 && !filter;
 /** A question about the clients' requests leaves out what the peers do. */
 const showsPeers = !filter && (!isQuestion || trace.messages.size > 0);
-const options = { idle: isQuestion, causal: hasCausalPast, target: trace.violations[0], selected: null, search: "" };
+/** A hunt names no rule. Its harm appears long after its cause, and often on another node. */
+const isHunt = trace.findings[0]?.rule === "";
+const options = { idle: isQuestion, causal: hasCausalPast && !isHunt, target: trace.violations[0], selected: null, search: "" };
 /**
  * Minimum width of the event list, and width of the state panel. The panel docks at the bottom if the lanes
  * need its space.
@@ -128,6 +130,22 @@ function wordsOf(event) {
   return `${event.text}: ${shortName(event.message.name)} ${event.message.from}→${event.message.to}`;
 }
 
+/** Returns `text` as the search compares it: in lower case, and with single spaces. */
+function searchable(text) {
+  return text.trim().replace(/\s+/g, " ").toLowerCase();
+}
+
+/** Returns whether the search is the number of `event`, or occurs in its row. An event of another view has no row. */
+function matches(event) {
+  if (options.search === "") return false;
+  if (/^#\d+$/.test(options.search)) return options.search === `#${event.number}`;
+  const words = event.i === undefined ? event.text : wordsOf(event);
+  // The row names its node in a column of its own, and may show its time between its number and its text.
+  event.rows ??= [`${laneName(event.node)} `, rowPrefix(event, false), rowPrefix(event, true)].map((prefix) => searchable(prefix + words));
+  // A number alone would match most times.
+  return event.rows.slice(0, /^\d+$/.test(options.search) ? 1 : 3).some((row) => row.includes(options.search));
+}
+
 /** Returns the lines that follow a step of a question: the records of its keys, or its peer's state if that has changed. */
 function stateLines(event) {
   if (event.kind === "Transaction") {
@@ -152,7 +170,7 @@ function listRow(event, k) {
   const label = `${clock(event.at_us)}, ${laneName(event.node)}: ${wordsOf(event)}${state}`;
   const [, words, more] = isQuestion ? /^(.*)([^]*)$/.exec(wordsOf(event)) : [null, wordsOf(event), ""];
   const row = el("li", {
-    role: "option", id: `row-${event.address}`, class: `row kind-${event.kind.toLowerCase()}${matches(event, options.search) ? " match" : ""}`, "aria-label": label,
+    role: "option", id: `row-${event.address}`, class: `row kind-${event.kind.toLowerCase()}${matches(event) ? " match" : ""}`, "aria-label": label,
     "aria-selected": String(k === cursor), "aria-setsize": String(shown.length), "aria-posinset": String(k + 1),
     style: `top:${place.rows[k] - 11}px`, onclick: () => select(k),
   }, el("span", { class: `who ${event.node === 0 ? "nobody" : roleClass(event.role)}` }, who), el("span", { class: "icon" }, ICONS[event.kind] || "•"), el("span", { class: "text" }, el("span", { class: "faint" }, rowPrefix(event, place.time === 0)), words, el("span", { class: "faint" }, more)));
@@ -190,7 +208,7 @@ function fit() {
 /** Redraws the page, with the cursor on event `keep`. */
 function render(keep) {
   options.selected = keep;
-  shown = visibleEvents(trace, options);
+  shown = visibleEvents(trace, options, matches);
   byId("notice").textContent = noticeText();
   const { size, docked, rest } = fit();
   const lanes = layOut(trace, [], options, size, []).width;
@@ -263,11 +281,13 @@ function scrollTo(k, centre) {
   const y = byId("plane").getBoundingClientRect().top + place.rows[k];
   // These are the edges once the toolbar and the lanes' heads stick to the top of the window.
   const tools = document.querySelector(".tools");
-  const top = (getComputedStyle(tools).position === "sticky" ? tools.offsetHeight : 0) + byId("heads").offsetHeight + 30;
-  const bottom = window.innerHeight * (document.body.classList.contains("docked") ? 1 - DOCKED_SHARE : 1) - 40;
-  if (centre && (y < top || y > bottom)) window.scrollBy(0, y - (top + bottom) / 2);
-  else if (y < top) window.scrollBy(0, y - top - 60);
-  else if (y > bottom) window.scrollBy(0, y - bottom + 120);
+  const top = (getComputedStyle(tools).position === "sticky" ? tools.offsetHeight : 0) + byId("heads").offsetHeight + 16;
+  const edge = window.innerHeight * (document.body.classList.contains("docked") ? 1 - DOCKED_SHARE : 1);
+  // The whole row is visible between `top` and `bottom`, or its beginning if it is too high.
+  const bottom = Math.max(top, edge - place.heights[k]);
+  const margin = Math.min(centre ? Infinity : 100, (bottom - top) / 2);
+  if (y < top) window.scrollBy(0, y - top - margin);
+  else if (y > bottom) window.scrollBy(0, y - bottom + margin);
   drawView();
 }
 
@@ -312,14 +332,14 @@ function changeOptions(changes) {
 
 /** Moves to the next or previous match of the search. */
 function stepMatch(direction) {
-  const rows = [...shown.keys()].filter((k) => matches(shown[k], options.search));
+  const rows = [...shown.keys()].filter((k) => matches(shown[k]));
   const next = direction > 0 ? (rows.find((k) => k > cursor) ?? rows[0]) : (rows.findLast((k) => k < cursor) ?? rows.at(-1));
   if (next !== undefined) select(next, "centre");
 }
 
 function describeMatches() {
   if (options.search === "") return "";
-  const [here, all] = [trace, whole].map(({ events }) => events.filter((event) => matches(event, options.search)));
+  const [here, all] = [trace, whole].map(({ events }) => events.filter((event) => matches(event)));
   const nth = here.indexOf(shown[cursor]) + 1;
   const regions = regionsOf({ events: all }).filter((id) => id !== trace.region);
   const views = regions.length === 0 ? "other views" : `region ${regions.join(", ")}`;
@@ -424,7 +444,7 @@ function start() {
   const tools = document.querySelector(".tools");
   new ResizeObserver(() => document.body.style.setProperty("--tools", `${tools.offsetHeight}px`)).observe(tools);
   byId("ask").addEventListener("click", () => byId("help").showModal());
-  byId("search").addEventListener("input", ({ target }) => changeOptions({ search: target.value.trim().toLowerCase() }));
+  byId("search").addEventListener("input", ({ target }) => changeOptions({ search: searchable(target.value) }));
   byId("search").addEventListener("keydown", onSearchKey);
   document.addEventListener("keydown", onKey);
   document.addEventListener("keyup", () => {
@@ -441,16 +461,20 @@ function start() {
   window.addEventListener("hashchange", goToHash);
   document.body.style.setProperty("--tools", `${tools.offsetHeight}px`);
   render(trace.violations.length > 0 ? options.target : 0);
+  if (cursor > 0) scrollTo(cursor, true);
   goToHash();
 }
 
-/** Moves the cursor to the event that the URL names, as in `#e120`, or to the next one in this view. */
+/** Moves the cursor to the event that the URL names, as in `#e120`. If it is in another view, moves to the next one. */
 function goToHash() {
   const wanted = /^#e(\d+)/.exec(location.hash);
   if (!wanted) return;
   const named = trace.events.find(({ address }) => `#${address}` === location.hash);
-  const event = named || trace.events.find(({ number }) => number >= Number(wanted[1])) || trace.events.at(-1);
+  const isElsewhere = !named && whole.events.some(({ number }) => number === Number(wanted[1]));
+  const event = isElsewhere ? (trace.events.find(({ number }) => number >= Number(wanted[1])) ?? trace.events.at(-1)) : named;
+  const problem = named ? "" : `${isElsewhere ? "This view" : "This run"} has no event #${location.hash.slice(2)}. `;
   if (event) goTo(event.i);
+  byId("notice").textContent = problem + noticeText();
 }
 
 start();
