@@ -190,7 +190,7 @@ pub(super) fn format_bytes(bytes: &[u8]) -> String {
 }
 
 /// Formats a value, or `nothing` for an absent one.
-pub(super) fn format_value(value: Option<&[u8]>) -> String {
+pub(crate) fn format_value(value: Option<&[u8]>) -> String {
     value.map_or("nothing".to_owned(), format_bytes)
 }
 
@@ -260,6 +260,6 @@ impl fmt::Display for Operation {
 }
 
 /// Formats a simulated time, as in `12.345 ms`.
-pub(super) fn format_time(at: Micros) -> String {
+pub(crate) fn format_time(at: Micros) -> String {
     format!("{}.{:03} ms", at / 1000, at % 1000)
 }

@@ -24,11 +24,13 @@ use std::collections::BTreeSet;
 use harness::simulation::Wrong;
 use harness::story::note_options;
 use kv::config::RaftStoreConfig;
-use verdict::Strength;
+use verdict::{EventKind, Strength};
 
 use self::membership::MembershipRecording;
 use self::regions::RegionRecording;
 use self::transactions::TransactionRecording;
+use crate::check::history::{format_time, format_value};
+use crate::check::log_order::{Applied, Change};
 use crate::check::rules::{ALL_OR_NOTHING, FIRST_WINS, RECORDS, SNAPSHOT_READ};
 use crate::check::words::timestamp;
 use crate::sim::World;
@@ -70,6 +72,27 @@ impl World<'_> {
     pub fn record_crash(&mut self, i: usize) {
         self.recording.regions.forget_peers(i);
         self.record_unanswered(i, "no response, because the store crashed");
+    }
+
+    /// Records which entries of the log have written the keys that the failure `wrong` names.
+    pub fn record_writes_of_named_keys(&mut self, wrong: &Wrong) {
+        let (Wrong::Broken(violation), Some(_)) = (wrong, &self.recorder) else { return };
+        let words = BTreeSet::from_iter(
+            violation.seen.split([' ', ',', '.', ';']).map(|word| word.trim_end_matches(':')),
+        );
+        let log = self.shared.lock().map(|shared| shared.checker.log()).unwrap_or_default();
+        for Applied { region_id, index, at, changes } in log {
+            for change in changes {
+                let Change::Set(key, value) = change else { continue };
+                if words.contains(key.to_string().as_str()) {
+                    let (at, value) = (format_time(at), format_value(value.as_deref()));
+                    let text = format!(
+                        "the log: entry {index} of region {region_id}, applied at {at}, sets {key} to {value}"
+                    );
+                    self.record_event((usize::MAX, 0), EventKind::Report, text, false);
+                }
+            }
+        }
     }
 
     /// Selects the event log for the failure `wrong`. A run with one fixed region keeps the recorder's own

@@ -77,6 +77,7 @@ impl simulation::World for World<'_> {
         }
         if let Err(wrong) = &result {
             self.select_event_log(wrong);
+            self.record_writes_of_named_keys(wrong);
         }
         Played {
             result,

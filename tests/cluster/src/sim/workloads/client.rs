@@ -272,13 +272,14 @@ impl World<'_> {
         let call = current.call.clone();
         let place = (store, route.as_ref().map_or(0, |route| route.region.id));
         let previous = current.sent_to.replace(place);
+        let follows_unknown_outcome = current.retry.may_have_effect();
         let attempt =
             Attempt { client: client_index, store, store_incarnation: 0, defect, route, call, reply: None };
         self.clients.attempts.push(attempt);
         self.queue.push(self.now + 1 + delay_us, Event::Arrive { attempt: number });
         if previous.is_none() {
             self.log_client_event(client_index, None);
-        } else if self.scheduler.is_some() && previous != Some(place) {
+        } else if follows_unknown_outcome || (self.scheduler.is_some() && previous != Some(place)) {
             self.log_client_retry(client_index);
         }
     }
@@ -421,7 +422,12 @@ impl World<'_> {
         }
         let attempt_count = current.attempt_count;
         match current.retry.on_failure(&failure.clone().into()) {
-            Some(backoff) => self.schedule_retry(attempt, &failure, attempt_count, backoff),
+            Some(backoff) => {
+                if matches!(failure, Failure::Unknown(_)) && current.retry.may_have_effect() {
+                    self.log_client_event(client_index, Some(&Outcome::Unknown));
+                }
+                self.schedule_retry(attempt, &failure, attempt_count, backoff);
+            }
             None if current.retry.may_have_effect() => self.end_request(client_index, Outcome::Unknown),
             None => self.end_request(client_index, Outcome::Failed),
         }

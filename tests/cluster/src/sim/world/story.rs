@@ -173,7 +173,7 @@ impl World<'_> {
         self.record_event(place, EventKind::Client, text, true);
     }
 
-    /// Records that the client at index `client_index` sends its request again, to another peer.
+    /// Records that the client at index `client_index` sends its request again.
     pub fn log_client_retry(&mut self, client_index: usize) {
         let pending =
             self.recorder.as_ref().and_then(|_| self.clients.describe_pending_request(client_index));
