@@ -1,11 +1,11 @@
-//! Checks that the tasks of the Raft parts are stairs for any design: a task's tests need nothing from a later task, and
-//! everything from their own.
+//! Checks that the tasks of the Raft parts are stairs for any design: a task's tests need nothing from a
+//! later task, and everything from their own.
 //!
 //! Each independent core in `labs/cores` is built with a [gate](GATE) around its public functions. For one task at
 //! a time, the gate withholds the functions and the types of message that `labs/tasks.toml` lists for later tasks.
 //!
-//! A core with a list of [`changes`] also loses the behaviours of later tasks. A task must then fail without each of its
-//! own, and each of the core's bugs must fail a unit test of its part.
+//! A core with a list of [`changes`] also loses the behaviours of later tasks. A task must then fail
+//! without each of its own, and each of the core's bugs must fail a unit test of its part.
 
 mod changes;
 

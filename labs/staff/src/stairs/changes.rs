@@ -8,8 +8,9 @@
 //! edits = [{ file = "raft/leader.rs", find = "self.append(entries)", replace = "Vec::new()" }]
 //! ```
 //!
-//! `find` is an expression or a statement in a file below `raft/src`, and `after` may give the text before it. It becomes
-//! one branch of an `if`, and `replace` the other. Any set of changes can therefore be switched on in one build.
+//! `find` is an expression or a statement in a file below `raft/src`, and `after` may give the text before it.
+//! It becomes one branch of an `if`, and `replace` the other. Any set of changes can therefore be switched on in
+//! one build.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -363,7 +363,8 @@ pub(super) fn non_member_stays_follower(ticks: u32) -> Check {
         ensure!(
             NOT_A_MEMBER,
             is_still_follower,
-            "the members are {voters:?}, and the non-member got {ticks} ticks, and was then told to campaign; state now: {}",
+            "the members are {voters:?}, and the non-member got {ticks} ticks, and was then told to \
+             campaign; state now: {}",
             peer.describe()
         );
         let sent = peer.take_messages();

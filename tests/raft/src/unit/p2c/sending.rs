@@ -102,8 +102,8 @@ pub fn follower_behind_the_log_gets_a_snapshot() -> Check {
     ensure!(
         SENDS_SNAPSHOT,
         is_caught_up,
-        "10 entries should be committed everywhere; follower 2 has a snapshot at index {} and the log {log}, with commit \
-         index {}",
+        "10 entries should be committed everywhere; follower 2 has a snapshot at index {} and the log \
+         {log}, with commit index {}",
         models[0].base().index,
         models[0].commit
     );
