@@ -141,7 +141,7 @@ impl Core {
         ask!(self, core => core.propose_conf_change(change))
     }
 
-    /// Calls `RawNode::apply_conf_change`. Not supported if the test drives `Raft` directly.
+    /// Calls `RawNode::apply_conf_change`. Does nothing if the test drives `Raft` directly.
     pub fn apply_conf_change(&mut self, index: Index, change: &ConfChange) -> ConfState {
         ask!(self, core => core.apply_conf_change(index, change))
     }
@@ -162,7 +162,7 @@ impl Core {
         ask!(self, core => core.lease_age().map(|ticks| ticks.0))
     }
 
-    /// Calls `RawNode::report_snapshot`. Not supported if the test drives `Raft` directly.
+    /// Calls `RawNode::report_snapshot`. Does nothing if the test drives `Raft` directly.
     pub fn report_snapshot(&mut self, peer: PeerId, status: SnapshotStatus) {
         ask!(self, core => core.report_snapshot(peer, status));
     }
@@ -244,6 +244,25 @@ impl Core {
             Core::Raw(core) => core.storage_mut(),
             Core::Replayed(disk) => disk,
         }
+    }
+
+    /// Returns how often the peer's fields and its disk hold `data`. The derived `Hash` visits all of them.
+    pub fn copies_of(&self, data: &[u8]) -> u64 {
+        struct Counter<'a>(&'a [u8], u64);
+        impl Hasher for Counter<'_> {
+            fn write(&mut self, bytes: &[u8]) {
+                self.1 += u64::from(bytes == self.0);
+            }
+
+            fn finish(&self) -> u64 {
+                self.1
+            }
+        }
+        record_or_replay(|| {
+            let mut counter = Counter(data, 0);
+            self.hash_into(&mut counter);
+            counter.finish()
+        })
     }
 
     fn hash_into(&self, state: &mut impl Hasher) {

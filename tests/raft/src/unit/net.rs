@@ -8,6 +8,7 @@ use raft::{Index, PeerId, Role};
 
 use super::fixture::{Peer, Setup};
 use super::{Check, Promise, Scoped, ensure, msg, story};
+use crate::core::CoreApi;
 
 /// Maximum number of deliveries while a test waits for the group to become idle. The test fails beyond it,
 /// and no correct group reaches it.
@@ -28,6 +29,25 @@ const MAJORITY_ELECTS: Scoped = Promise::new(
     "a candidate that reaches a majority of peers with logs no newer than its own becomes leader, and the others follow it",
     "the group would have no leader",
 ).needed();
+
+/// > A leader commits an entry once a majority has stored it and the entry is from the leader's own term
+const COMMITS: Scoped = Promise::new(
+    "§5.3, 2a-replication.md#commit",
+    "a leader that can reach a majority commits the commands that are proposed to it",
+    "no command would ever be applied",
+)
+.needed();
+
+/// > A new leader starts each follower with `matched` 0, and with `next` just after the last index of the log
+/// > with which it was elected.
+///
+/// > A log need not start at index 1
+const NEEDS_NO_SNAPSHOT: Scoped = Promise::new(
+    "§5.3, 2a-replication.md#progress, 2a-replication.md#log",
+    "a leader sends entries to a follower whose log matches its own, even if the logs do not start at index 1",
+    "in a store, every new leader would copy its whole state machine to each follower",
+)
+.needed();
 
 /// A group of peers.
 pub struct Net {
@@ -103,6 +123,12 @@ impl Net {
         for _ in 0..DELIVERIES_MAX {
             let Some(message) = wire.pop_front() else { return Ok(()) };
             let (from, to, kind) = (message.from, message.to, message.msg_type());
+            ensure!(
+                NEEDS_NO_SNAPSHOT,
+                kind != MessageType::MsgSnapshot || self.peers.values().all(|peer| peer.api == CoreApi::Raw),
+                "no peer lacks a compacted entry, but a leader sent {}",
+                msg::describe(&message)
+            );
             if let Some(peer) = self.peers.get_mut(&to) {
                 peer.receive(message)?;
             }
@@ -194,6 +220,23 @@ impl Net {
     pub fn propose(&mut self, id: PeerId, data: &str) -> Check {
         self.peer(id).propose(data)?;
         self.settle()
+    }
+
+    /// Proposes an entry on the leader `id`, and fails unless it is committed within two heartbeat intervals.
+    pub fn commit(&mut self, id: PeerId, data: &str) -> Check {
+        let index = self.peer(id).status().last.index + 1;
+        self.propose(id, data)?;
+        if self.peer(id).commit() < index {
+            self.run_heartbeats(id, 2)?;
+        }
+        ensure!(
+            COMMITS,
+            self.peer(id).commit() >= index,
+            "the command {data} was proposed to leader {id}, but index {index} is not committed two heartbeat \
+             intervals later; state now: {}",
+            self.describe()
+        );
+        Ok(())
     }
 
     /// Crashes peer `id` and restarts it from its disk.

@@ -21,7 +21,7 @@ fn leader(setup: Setup) -> Check<(Peer, Vec<ModelFollower>)> {
 /// > After a rejection that is not stale, the leader moves `next` back no further than the hint requires, and
 /// > retries immediately.
 const GAP_RESENT_AT_ONCE: Promise = Promise::new(
-    "§5.3, 2a-replication.md#responses",
+    "§5.3, 2a-replication.md#rejections",
     "after a rejection that is not stale, the leader immediately resends the missing entries, even if more \
      appends are in flight",
     "after one lost append, the follower would lag until the next heartbeat",
@@ -119,7 +119,7 @@ pub fn answer_that_commits_nothing_is_no_news() -> Check {
         ensure!(
             NO_BROADCAST_WITHOUT_COMMIT,
             sent.is_empty(),
-            "entry 2 was already committed when follower {follower} acknowledged it, but the leader sent \
+            "a majority already had entry 2 when follower {follower} acknowledged it, but the leader sent \
              other followers {}",
             msg::describe_all(&sent)
         );
@@ -141,7 +141,7 @@ fn late_probe_response_causes_no_broadcast() -> Check {
     ensure!(
         NO_BROADCAST_WITHOUT_COMMIT,
         is_only_to_responder,
-        "entry 1 was already committed when follower 2 acknowledged it, but the leader sent {}",
+        "a majority already had entry 1 when follower 2 acknowledged it, but the leader sent {}",
         msg::describe_all(&sent)
     );
     Ok(())
@@ -187,7 +187,7 @@ pub fn appends_tell_the_commit() -> Check {
             ensure!(
                 APPEND_CARRIES_COMMIT,
                 sent_commit.is_some_and(|sent_commit| (commit..index).contains(&sent_commit)),
-                "index {commit} was committed when entry {index} was proposed, but the append to follower \
+                "a majority had index {commit} when entry {index} was proposed, but the append to follower \
                  {} carried the commit index {sent_commit:?}",
                 model.id
             );

@@ -1,14 +1,15 @@
 //! Tests of stale snapshots and appends, of log compaction, and of snapshots in a whole group.
 
+use bytes::Bytes;
 use harness::exact::measure;
 use proto::eraftpb::MessageType::{MsgAppendResponse, MsgSnapshot};
-use raft::{Index, Term};
+use raft::{Index, Role, Term};
 use verdict::{Cost, Rate};
 
-use crate::unit::fixture::{Peer, Setup};
+use crate::unit::fixture::{HEARTBEAT, Peer, Setup};
 use crate::unit::msg::{at, describe_entries, describe_log};
 use crate::unit::net::Net;
-use crate::unit::{Check, Promise, ensure, msg, situations};
+use crate::unit::{Check, Promise, ensure, msg, situations, story};
 
 fn follower(log: &[Term], commit: Index) -> Check<Peer> {
     let mut peer = Setup::raw(1, 3).log(log).hard(4, 0, commit).start()?;
@@ -32,7 +33,7 @@ pub fn old_snapshot_is_not_installed() -> Check {
     {
         let mut peer = follower(&[1, 1, 1, 2, 2, 3], 5)?;
         if compacted {
-            peer.compact(4);
+            peer.compact(4)?;
         }
         let before = (peer.status(), peer.log());
         peer.answer = peer.call().step(msg::snapshot(2, 1, 4, at(index, term), &[1, 2, 3]));
@@ -166,6 +167,58 @@ pub fn longer_log_that_differs_gives_way() -> Check {
     Ok(())
 }
 
+/// > The snapshot replaces the log on disk too. Every entry after it is new and must be persisted, even if the
+/// > old log had an entry at that index.
+const WRITES_LATER_ENTRIES: Promise = Promise::new(
+    "§7, 2c-snapshots.md#restore",
+    "the entries after a snapshot are returned for persisting, even if the log that it replaced was longer",
+    "the peer would acknowledge or commit entries that a crash loses",
+);
+
+/// The test replaces a log of 12 entries with a snapshot at index 8, while those entries are being written or
+/// afterwards. The peer then gets two entries as a follower, or creates them as the leader.
+pub fn entries_after_a_snapshot_are_written() -> Check {
+    for (is_writing, is_elected) in [(false, false), (false, true), (true, false), (true, true)] {
+        story::forget();
+        let mut peer = follower(&[1, 1], 2)?;
+        peer.answer = peer.call().step(msg::append(2, 1, 4, at(2, 1), &[1; 10], 2));
+        if !is_writing {
+            peer.handle_readys()?;
+        }
+        let outstanding = peer.core.has_ready().then(|| peer.call().ready());
+        peer.answer = peer.call().step(msg::snapshot(3, 1, 5, at(8, 3), &[1, 2, 3]));
+        if let Some(ready) = outstanding {
+            peer.persist_ready(&ready);
+            peer.call().advance(ready);
+        }
+        peer.handle_readys()?;
+        let base = peer.core.storage().durable().base;
+        ensure!(
+            DIVERGENT,
+            base == at(8, 3),
+            "a follower with 12 entries of term 1 received a snapshot at 8@3 (index@term); its disk holds a \
+             snapshot at index {}",
+            base.index
+        );
+        if is_elected {
+            peer.win_election()?;
+            peer.propose("a")?;
+        } else {
+            peer.receive(msg::append(3, 1, 5, base, &[5, 5], 8))?;
+        }
+        let expected = [9, 10].map(|index| at(index, peer.term()));
+        ensure!(
+            WRITES_LATER_ENTRIES,
+            peer.log() == expected,
+            "a snapshot at 8@3 (index@term) replaced 12 entries; the disk should now hold {}, but holds {}; {}",
+            describe_log(&expected),
+            describe_log(&peer.log()),
+            peer.describe()
+        );
+    }
+    Ok(())
+}
+
 /// > A stale message must not change any state, and must not restart the election timer.
 ///
 /// > A response to a stale message carries the current term.
@@ -261,7 +314,7 @@ const COMPACTED: Promise = Promise::new(
 pub fn log_shrinks_when_the_host_compacts() -> Check {
     let mut peer = Setup::raw(1, 3).log(&[1, 1, 1, 2, 2, 2]).hard(2, 0, 6).start()?;
     for index in [3, 5, 6] {
-        peer.compact(index);
+        peer.compact(index)?;
         let status = peer.status();
         let is_compacted = status.first_index == index + 1 && status.last == at(6, 2);
         ensure!(
@@ -290,6 +343,49 @@ pub fn log_shrinks_when_the_host_compacts() -> Check {
         describe_log(&peer.log()),
         if is_rejected { "rejected" } else { "accepted" }
     );
+    compacted_entries_are_freed()
+}
+
+/// > A peer must also free its own copies of compacted entries.
+///
+/// > The tests compact 4,000 entries in small steps, and allow half of them to remain in memory.
+const FREES_MEMORY: Promise = Promise::new(
+    "§7, 2c-snapshots.md#compaction",
+    "a peer frees its copies of the entries that the caller has compacted",
+    "its memory would grow with every write, until the store crashes",
+);
+
+/// Tests that neither a follower nor a leader keeps compacted entries in memory.
+fn compacted_entries_are_freed() -> Check {
+    const ENTRIES: u64 = 4_000;
+    const BATCH: usize = 200;
+    const COMMAND: Bytes = Bytes::from_static(b"command");
+    for mut peer in [follower(&[4], 1)?, Setup::raw(1, 1).leader()?] {
+        let is_leader = peer.role() == Role::Leader;
+        for prev in (1..ENTRIES).step_by(BATCH) {
+            story::forget();
+            let last = prev + BATCH as u64;
+            if is_leader {
+                story::note(format!("peer 1 is asked to propose {BATCH} commands"));
+                for _ in 0..BATCH {
+                    peer.answer = peer.core.propose(COMMAND);
+                }
+            } else {
+                let mut append = msg::append(2, 1, 4, at(prev, 4), &[4; BATCH], last);
+                append.entries.iter_mut().for_each(|entry| entry.data = COMMAND);
+                peer.receive(append)?;
+            }
+            peer.tick(HEARTBEAT)?;
+            peer.compact(last)?;
+        }
+        let copies = peer.core.copies_of(&COMMAND);
+        ensure!(
+            FREES_MEMORY,
+            copies <= ENTRIES / 2,
+            "the caller compacted {ENTRIES} entries, {BATCH} at a time, but the fields of peer 1 still hold \
+             {copies} entries"
+        );
+    }
     Ok(())
 }
 
@@ -311,12 +407,12 @@ pub fn absent_peer_catches_up_by_snapshot() -> Check {
     net.propose(1, "a")?;
     net.isolate(3);
     for number in 0..50 {
-        net.propose(1, &format!("p{number}"))?;
+        net.commit(1, &format!("p{number}"))?;
     }
     net.run_heartbeats(1, 1)?;
     for id in [1, 2] {
         let applied = net.peer(id).status().applied;
-        net.peer(id).compact(applied);
+        net.peer(id).compact(applied)?;
     }
     net.heal();
     net.run_heartbeats(1, 4)?;
@@ -327,8 +423,8 @@ pub fn absent_peer_catches_up_by_snapshot() -> Check {
     ensure!(
         CATCHES_UP,
         digests_match,
-        "54 entries are committed, but the state machines differ; the commit indexes are {:?}, and the \
-         digests of the applied entries are {digests:x?}",
+        "follower 3 rejoined 6 heartbeat intervals ago, but the state machines differ; the commit indexes are \
+         {:?}, and the digests of the applied entries are {digests:x?}",
         net.commits()
     );
     let base = net.peer(3).core.storage().durable().base.index;
@@ -366,9 +462,9 @@ pub fn one_snapshot_is_enough() -> Check {
     net.elect(1)?;
     net.isolate(3);
     for number in 0..10 {
-        net.propose(1, &format!("p{number}"))?;
+        net.commit(1, &format!("p{number}"))?;
     }
-    net.peer(1).compact(11);
+    net.peer(1).compact(11)?;
     net.heal();
     let mut snapshots = 0;
     for _ in 0..30 {
