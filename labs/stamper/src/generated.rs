@@ -4,7 +4,6 @@ use anyhow::{Context, Result, ensure};
 
 const BEGIN: &str = "<!-- begin generated: do not edit, make pages rewrites this -->";
 const END: &str = "<!-- end generated -->";
-const EXCERPT: &str = "<!-- excerpt -->";
 
 /// Returns an empty line, and then `text` between markers.
 pub(crate) fn block(text: &str) -> String {
@@ -49,9 +48,14 @@ pub fn without_blocks(page: &str) -> Result<String> {
 /// Returns `page` with the text of its generated blocks, but without their markers and the comments that request
 /// them.
 pub fn without_markers(page: &str) -> String {
-    let page = page.replace(&format!(" {EXCERPT}\n\n{BEGIN}"), &format!("\n\n{BEGIN}"));
+    let all_lines = Vec::from_iter(page.lines());
+    let without_met_request = |(n, line)| match excerpt_request(line) {
+        Some(excerpt) if all_lines.get(n + 2) == Some(&BEGIN) => excerpt.caption,
+        _ => line,
+    };
     let mut text = String::new();
-    let mut lines = page.lines().filter(|line| !is_marker(line)).peekable();
+    let mut lines =
+        page.lines().enumerate().map(without_met_request).filter(|line| !is_marker(line)).peekable();
     while let Some(line) = lines.next() {
         if request(line).is_some() {
             lines.next_if(|next| next.is_empty());
@@ -67,9 +71,19 @@ pub(crate) fn request(line: &str) -> Option<&str> {
     line.trim().strip_prefix("<!-- generated: ")?.strip_suffix(" -->")
 }
 
-/// Returns the rest of `line` if it ends with the request for an excerpt.
-pub(crate) fn excerpt_caption(line: &str) -> Option<&str> {
-    line.trim_end().strip_suffix(EXCERPT)
+/// A line that ends with `<!-- excerpt -->` or `<!-- excerpt: SELECTION -->`.
+#[derive(Clone, Copy)]
+pub(crate) struct ExcerptRequest<'a> {
+    /// The line without the comment.
+    pub caption: &'a str,
+    pub selection: Option<&'a str>,
+}
+
+/// Returns the request for an excerpt with which `line` ends, if there is one.
+pub(crate) fn excerpt_request(line: &str) -> Option<ExcerptRequest<'_>> {
+    let (caption, rest) = line.trim_end().strip_suffix(" -->")?.rsplit_once("<!-- excerpt")?;
+    let selection = if rest.is_empty() { None } else { Some(rest.strip_prefix(": ")?) };
+    Some(ExcerptRequest { caption: caption.trim_end(), selection })
 }
 
 fn is_marker(line: &str) -> bool {
@@ -87,6 +101,14 @@ mod tests {
             assert_eq!(without_blocks(&saved).unwrap(), "A\n\n<!-- generated: rules -->\n\nB\n");
         }
         assert_eq!(without_markers(&page), "A\n\n## R\n\nB\n");
+    }
+
+    #[test]
+    fn a_request_for_an_excerpt_is_removed_only_above_its_code() {
+        for request in ["[f](f.rs) <!-- excerpt -->\n", "[f](f.rs) <!-- excerpt: \"a\" -->\n"] {
+            assert_eq!(without_markers(request), request);
+            assert_eq!(without_markers(&format!("{request}{}", block("a"))), "[f](f.rs)\n\na\n");
+        }
     }
 
     #[test]

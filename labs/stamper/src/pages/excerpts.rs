@@ -8,27 +8,37 @@ use anyhow::{Context, Result, ensure};
 use course::syntax::is_rust;
 use course::{links, tree};
 
+use super::selection::{indent_of, select};
 use crate::Stamper;
+use crate::generated::ExcerptRequest;
 use crate::settings::Settings;
 
 /// A part of a source file.
 pub(super) struct Excerpt {
     file: PathBuf,
+    /// The bytes of the whole item, even if `code` leaves lines out.
     range: Range<usize>,
     code: String,
 }
 
 impl Excerpt {
-    /// Finds the code that the last link in `caption`, a line of `page`, points to. `read` returns a file's text.
-    pub fn find(page: &Path, caption: &str, read: impl Fn(&Path) -> Result<String>) -> Result<Excerpt> {
-        let link = links::links(caption).pop().context(
+    /// Finds the code that the last link of `request`, a line of `page`, points to. `read` returns a file's text.
+    pub fn find(
+        page: &Path,
+        request: ExcerptRequest<'_>,
+        read: impl Fn(&Path) -> Result<String>,
+    ) -> Result<Excerpt> {
+        let link = links::links(request.caption).pop().context(
             "an `<!-- excerpt -->` comment has no link on its line: add a link to the code to show",
         )?;
         let (path, name) = link.split();
         let file = links::resolve(page, path);
         let source = read(&file)?;
         let range = name.map_or(Ok(0..source.len()), |name| item_range(&source, name))?;
-        Ok(Excerpt { file, code: source[range.clone()].to_owned(), range })
+        let item = &source[range.clone()];
+        let code =
+            request.selection.map_or_else(|| Ok(item.to_owned()), |selection| select(item, selection))?;
+        Ok(Excerpt { file, range, code })
     }
 
     /// Returns the code as a Markdown block.
@@ -90,11 +100,6 @@ fn item_range(source: &str, name: &str) -> Result<Range<usize>> {
         "{name} is ambiguous in the linked file: write `Type::name`"
     );
     Ok(start..end)
-}
-
-/// Returns the leading spaces of `text`.
-fn indent_of(text: &str) -> &str {
-    &text[..text.len() - text.trim_start_matches(' ').len()]
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 //! | request on a page | generated below it |
 //! |---|---|
 //! | a line with a link that ends in `<!-- excerpt -->` | the linked item, or the whole file |
+//! | the same with `<!-- excerpt: "a" to "b", "c" -->` | only those statements of the item |
 //! | `<!-- generated: holes 2aa -->` | the list of the part's tasks, or of its functions |
 //! | `<!-- generated: task 1 functions -->` | the table of that task's functions |
 //! | `<!-- generated: task 1 command -->` | the command that tests it |
@@ -15,6 +16,7 @@
 
 mod excerpts;
 mod reference;
+mod selection;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -65,9 +67,9 @@ fn default_course(root: &Path) -> Result<Course> {
 /// Does what [`refresh`] does for a `text` without generated blocks, except for the tasks.
 pub(crate) fn insert_excerpts(root: &Path, page: &Path, text: &str) -> Result<String> {
     let read = |file: &Path| read_text(root.join(file));
-    insert_blocks(text, |line| match generated::excerpt_caption(line) {
-        Some(caption) => {
-            let excerpt = excerpts::Excerpt::find(page, caption, read)?;
+    insert_blocks(text, |line| match generated::excerpt_request(line) {
+        Some(request) => {
+            let excerpt = excerpts::Excerpt::find(page, request, read)?;
             excerpt.reject_solutions(root, page)?;
             Ok(Some(excerpt.code_block()))
         }
@@ -78,9 +80,9 @@ pub(crate) fn insert_excerpts(root: &Path, page: &Path, text: &str) -> Result<St
 /// Completes the `text` of a student's `page`, which already has its tasks. `read` returns only that student's
 /// files, so the page cannot show code that the tree lacks. Such an excerpt remains a link.
 pub(crate) fn complete_for_students(page: &Path, text: &str, read: ReadFile<'_>) -> Result<String> {
-    let text = insert_blocks(text, |line| match generated::excerpt_caption(line) {
-        Some(caption) => {
-            Ok(excerpts::Excerpt::find(page, caption, read).ok().map(|found| found.code_block()))
+    let text = insert_blocks(text, |line| match generated::excerpt_request(line) {
+        Some(request) => {
+            Ok(excerpts::Excerpt::find(page, request, read).ok().map(|found| found.code_block()))
         }
         None => requested_text(line, read),
     })?;

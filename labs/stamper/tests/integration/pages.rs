@@ -23,13 +23,16 @@ fn pages_of(files: &Files) -> impl Iterator<Item = &PathBuf> {
 fn check_excerpts(files: &Files, page: &Path, level: Level) -> usize {
     let source = course::read_text(root().join(page)).expect("the reference tree has every page");
     let source = passages::select(&source, level == Level::Open).expect("the marks are complete");
-    let captions = Vec::from_iter(source.lines().filter_map(|line| line.strip_suffix(" <!-- excerpt -->")));
+    let captions =
+        Vec::from_iter(source.lines().filter_map(|line| Some(line.split_once(" <!-- excerpt")?.0)));
     let words = |code: &str| String::from_iter(code.split_whitespace());
     for caption in &captions {
         let (_, block) = text(files, page).split_once(&format!("{caption}\n\n```rust\n")).expect(caption);
         let (code, _) = block.split_once("\n```\n").expect(caption);
         let file = links::resolve(page, links::links(caption)[0].split().0);
-        assert!(words(text(files, file)).contains(&words(code)) && !code.contains("todo!"), "{caption}");
+        let source = words(text(files, file));
+        assert!(code.split("// ...").all(|lines| source.contains(&words(lines))), "{caption}");
+        assert!(!code.contains("todo!"), "{caption}");
     }
     captions.len()
 }
