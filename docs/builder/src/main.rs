@@ -6,7 +6,8 @@
 //!
 //! - A link to a source file outside `docs/src`, such as `../../raft/src/election.rs#campaign`, becomes a
 //!   link to a page with that source, at the line that defines `campaign`.
-//! - An image `![text](img/name.svg)` is inlined, so that it uses the colours of the theme.
+//! - An image `![text](img/name.svg)` is inlined, so that it uses the colours of the theme. With
+//!   `name.svg#part`, its mark `part` is shown.
 //! - In the reference tree, the excerpts and tables are generated again, in case `make pages` has not run.
 //! - A block marked `text,report` wraps to the width of the screen. See [`report`].
 //! - The search omits hints and answers. See [`search`].

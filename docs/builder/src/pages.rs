@@ -110,7 +110,7 @@ pub fn preprocess_page(
                 text[..link.start].rfind("![").context("cannot find the `![` that starts an image link")?;
             let caption = &text[open + 2..link.start - 2];
             output.push_str(&text[copied_until..open]);
-            output.push_str(&svg_figure(&page.with_file_name("").join(path), caption)?);
+            output.push_str(&svg_figure(&page.with_file_name("").join(path), fragment, caption)?);
             copied_until = end + 1;
         } else if let Some(file) = source_file(name, path).filter(|_| !link.is_external()) {
             output.push_str(&text[copied_until..link.start]);
@@ -178,9 +178,17 @@ fn source_link(file: &Path, fragment: Option<&str>, sources: &mut Sources) -> Re
 
 /// Returns an HTML figure that contains the SVG image `file` and its `caption`. Blank lines are removed,
 /// because they would end the HTML block in Markdown.
-fn svg_figure(file: &Path, caption: &str) -> Result<String> {
-    let svg =
+///
+/// A picture may have groups of the class `mark`, which it shows only if the link's fragment names them. An inlined
+/// picture has no fragment, so the group `mark` loses that class.
+fn svg_figure(file: &Path, mark: Option<&str>, caption: &str) -> Result<String> {
+    let mut svg =
         fs::read_to_string(file).with_context(|| format!("the picture {} does not exist", file.display()))?;
+    if let Some(mark) = mark {
+        let hidden = format!("<g id=\"{mark}\" class=\"mark\">");
+        ensure!(svg.contains(&hidden), "the picture {} has no group `{hidden}`", file.display());
+        svg = svg.replace(&hidden, "<g>");
+    }
     // No fixed colour is readable on both a light and a dark background.
     ensure!(
         !svg.split("<text")

@@ -79,6 +79,29 @@ fn links_to_missing_source_are_reported() {
 }
 
 #[test]
+fn a_picture_shows_the_mark_that_its_link_names() {
+    let root = tempfile::tempdir().unwrap();
+    let (root, src) = (root.path(), root.path().join("docs/src"));
+    let svg = "<svg>\n  <g id=\"a\" class=\"mark\">A</g>\n  <g id=\"b\" class=\"mark\">B</g>\n</svg>\n";
+    fs::create_dir_all(&src).unwrap();
+    fs::write(src.join("map.svg"), svg).unwrap();
+    let show = |text| {
+        pages::preprocess_page(
+            root,
+            &src,
+            &src.join("page.md"),
+            text,
+            &mut pages::Sources::new(root),
+            &mut Vec::new(),
+        )
+    };
+    let page = show("![Map](map.svg#b)").unwrap();
+    assert!(page.contains("class=\"mark\">A") && page.contains("<g>B"), "{page}");
+    assert!(show("![Map](map.svg#c)").is_err());
+    assert_eq!((links::definition_line(svg, "b"), links::definition_line(svg, "c")), (Some(3), None));
+}
+
+#[test]
 fn broken_links_of_the_book_are_found() {
     let out = std::env::temp_dir().join(format!("book-test-out-{}", std::process::id()));
     fs::create_dir_all(out.join("b")).unwrap();

@@ -92,8 +92,8 @@ fn hide_code_spans(line: &str) -> String {
     line.chars().map(mask).collect()
 }
 
-/// Returns the line number (from 1) at which `source` defines `name`: a Rust item, a protobuf message or a
-/// make target. `Type::name` means the function `name` in an `impl` block of `Type`.
+/// Returns the line number (from 1) at which `source` defines `name`: a Rust item, a protobuf message, a
+/// make target or a group in an SVG picture. `Type::name` means the function `name` in an `impl` block of `Type`.
 pub fn definition_line(source: &str, name: &str) -> Option<usize> {
     let (wanted_owner, name) = match name.rsplit_once("::") {
         Some((owner, name)) => (Some(owner), name),
@@ -121,6 +121,9 @@ fn defines(line: &str, name: &str) -> bool {
     }
     if line.strip_prefix(name).is_some_and(|rest| rest.starts_with(':')) {
         return true;
+    }
+    if let Some(id) = code.strip_prefix("<g id=\"") {
+        return id.split('"').next() == Some(name);
     }
     let mut words =
         code.split(|c: char| !(c.is_alphanumeric() || c == '_' || c == '!')).filter(|word| !word.is_empty());
