@@ -66,7 +66,9 @@ impl<'a> Workspace<'a> {
             self.tree(needed_tree)?;
         }
         let folder = self.tree(tree)?;
-        let (status, output) = self.run(&folder, &format!("{}\n{}", rule.before, command.text), rule)?;
+        let run = || self.run(&folder, &format!("{}\n{}", rule.before, command.text), rule);
+        let (status, output) =
+            command.edit.as_ref().map_or_else(run, |edit| edit.while_applied(&folder, run))?;
         // A sentence such as "`make watch` grades on each save" only names the target, which asks for its variables.
         if command.is_in_prose && output.contains(&format!("*** {} needs ", command.text)) {
             return Ok(());

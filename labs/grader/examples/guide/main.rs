@@ -3,6 +3,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | [`page`] | finds the commands and the file names on a page |
+//! | [`edit`] | changes the source as a page's experiment says |
 //! | [`manual`] | reads `manual.toml`, which says where each command runs and what it must do |
 //! | [`desk`] | the readers' folders, in which the commands run |
 //! | [`platforms`], [`machine`] | grades the guide's sample submission on each simulated platform |
@@ -11,6 +12,7 @@
 #![allow(clippy::disallowed_methods)]
 
 mod desk;
+mod edit;
 mod machine;
 mod manual;
 mod page;
@@ -122,7 +124,7 @@ impl Check<'_> {
                 println!("- {name}: {text} (not run: {reason})");
             } else if rule.slow && self.options.quick {
                 println!("- {name}: {text} (slow)");
-            } else if self.checked_commands.insert((tree.clone(), text.clone())) {
+            } else if self.checked_commands.insert((tree.clone(), text.clone())) || command.edit.is_some() {
                 println!("$ {text}    # {name}, in {tree}");
                 let started_at = Instant::now();
                 match self.workspace.check(tree, command, &rule) {
@@ -143,6 +145,11 @@ impl Check<'_> {
         for command in page.commands.iter().filter(|command| command.not_run.is_none()).filter(is_selected) {
             let text = &command.text;
             self.checked_commands.insert((reading.tree.clone(), text.clone()));
+            if let Some(edit) = &command.edit
+                && let Err(error) = edit.edited_text(&self.workspace.tree(&reading.tree)?)
+            {
+                self.problems.push(format!("{name}: `{text}`: {error:#}"));
+            }
             if !command.is_runnable() {
                 self.problems.push(format!("{name}: `{text}`: {NOT_RUNNABLE}"));
             } else if let Some(target) = command.make_target().filter(|target| !targets.contains(*target)) {

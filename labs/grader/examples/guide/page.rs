@@ -3,8 +3,11 @@
 //! A command is a line of an `sh` block, a line after `$ ` in a `console` block, or inline code that starts with a
 //! known program. The comment `<!-- not run: REASON -->` excuses the inline code or the block directly before it.
 //! A reason that starts with words in backticks excuses only the commands that start with them.
+//! A `diff` block is an [`Edit`], which the reader makes before the next command.
 
 use pulldown_cmark::{CodeBlockKind, Event, Options, Parser, Tag, TagEnd};
+
+use crate::edit::Edit;
 
 /// The programs that the test may start. They change nothing outside the reader's folders.
 const RUNNABLE: [&str; 5] = ["cargo", "git", "grader", "labs/run", "make"];
@@ -21,6 +24,8 @@ pub struct Command {
     pub is_in_prose: bool,
     /// The reason that the page gives for not running the command.
     pub not_run: Option<String>,
+    /// The change to the source with which the command runs.
+    pub edit: Option<Edit>,
 }
 
 impl Command {
@@ -42,6 +47,8 @@ pub struct Page {
     pub commands: Vec<Command>,
     /// The names in inline code. The book's builder checks links.
     pub files: Vec<String>,
+    /// The edit that no command has followed yet.
+    unused_edit: Option<Edit>,
 }
 
 impl Page {
@@ -94,6 +101,7 @@ impl Page {
         let prompt = match &**language {
             "sh" | "bash" => "",
             "console" => "$ ",
+            "diff" => return self.unused_edit = Some(Edit::parse(text)),
             _ => return,
         };
         for line in text.replace("\\\n", "").lines().filter_map(|line| line.strip_prefix(prompt)) {
@@ -105,7 +113,8 @@ impl Page {
     }
 
     fn add(&mut self, text: &str, is_in_prose: bool) {
-        self.commands.push(Command { text: text.to_owned(), is_in_prose, not_run: None });
+        let edit = self.unused_edit.take();
+        self.commands.push(Command { text: text.to_owned(), is_in_prose, not_run: None, edit });
     }
 }
 
@@ -174,6 +183,15 @@ rsync i
         assert_eq!(texts(run), ["make a", "make c", "X=1 cargo d", "make z Z=3", "make e", "make f G=1"]);
         assert_eq!(texts(excused), ["apt install b", "make j K=1", "rsync h", "rsync i"]);
         assert_eq!(page.files, [".ci.yml", "src/"]);
+    }
+
+    #[test]
+    fn an_edit_belongs_to_the_next_command_only() {
+        let page = Page::parse("`make a`\n\n```diff\n--- f.rs\n-x\n```\n\n`make b`, `make c`\n", None);
+        assert_eq!(
+            Vec::from_iter(page.commands.iter().map(|command| command.edit.is_some())),
+            [false, true, false]
+        );
     }
 
     #[test]
