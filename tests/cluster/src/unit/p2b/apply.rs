@@ -13,7 +13,7 @@ use proto::raft_cmdpb::Request;
 use super::answers::{OVERWRITTEN, any_entry_reveals_stale_commands, entries_without_callbacks_are_applied};
 use super::errors::is_retried;
 use crate::unit::fixture::applying::Applying;
-use crate::unit::fixture::ask::{Answer, Ask};
+use crate::unit::fixture::ask::Ask;
 use crate::unit::fixture::power::{Db, DiskOp, Tail};
 use crate::unit::fixture::store::{Setup, Store};
 use crate::unit::fixture::words::{

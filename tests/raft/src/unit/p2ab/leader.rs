@@ -213,7 +213,7 @@ const RESTORES_LOG: Promise = Promise::new(
 
 pub fn restart_keeps_the_log() -> Check {
     let log = [1, 1, 2, 4];
-    let mut peer = Setup::bare(1, 3).log(&log).hard(5, 0, 2).start()?;
+    let peer = Setup::bare(1, 3).log(&log).hard(5, 0, 2).start()?;
     let status = peer.status();
     let is_restored = (status.last, status.commit, status.first_index, status.term) == (at(4, 4), 2, 1, 5);
     ensure!(
