@@ -19,7 +19,6 @@ pub mod command;
 mod dead_links;
 mod generated;
 mod guards;
-mod handed_out;
 pub mod holes;
 mod leaks;
 pub mod level;
@@ -45,9 +44,8 @@ use course::{added_tests, handout, seal};
 
 pub use cargo_tests::{CARGO_PARTS, CARGO_TESTS};
 pub use guards::Checked;
-use handed_out::HandedOut;
 pub use leaks::Secrets;
-use level::OpenLevel;
+use level::{HandedOut, OpenLevel};
 use settings::Settings;
 
 /// Selects the course parts that are left unsolved in a generated student tree.

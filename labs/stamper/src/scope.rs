@@ -8,7 +8,7 @@ use course::manifest::{Part, read_folder, suite_manifest};
 use course::tree::{self, Content, Files};
 use serde::Deserialize;
 
-use crate::handed_out::HandedOut;
+use crate::level::HandedOut;
 use crate::workspace::read;
 use crate::{Open, Stamper, pages};
 

@@ -35,7 +35,8 @@
 mod docs;
 mod domain;
 mod exchange;
-pub(crate) mod items;
+mod handed_out;
+mod items;
 mod names;
 mod remains;
 mod trim;
@@ -51,9 +52,9 @@ use course::tasks::Tasks;
 use course::tree::{Content, Files};
 use serde::Deserialize;
 
-use crate::handed_out::HandedOut;
 use domain::{Domain, Passage, Whole};
 use exchange::Exchange;
+pub(crate) use handed_out::HandedOut;
 use items::{Item, Share};
 use names::Names;
 use remains::KeptItems;

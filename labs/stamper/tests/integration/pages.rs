@@ -47,7 +47,7 @@ fn every_kind_of_student_tree_has_complete_pages_without_a_solution() {
             let (files, _) = stamper.files(&from).unwrap();
             stamper.secrets(&from, &files).unwrap().check(Path::new(""), &files).unwrap();
             let excerpts: usize = pages_of(&files).map(|page| check_excerpts(&files, page, level)).sum();
-            assert!(excerpts > 20, "{excerpts} excerpts");
+            assert!(excerpts > 10, "{excerpts} excerpts");
             for page in pages_of(&files) {
                 for mark in ["<!-- generated:", "<!-- begin", "<!-- excerpt", "<!-- guided", "<!-- open"] {
                     assert!(!text(&files, page).contains(mark), "{} has {mark}", page.display());

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use course::syntax::{Crates, is_rust};
 use course::{handout, seal};
 
-use crate::level::items::{self, Share};
+use super::items::{self, Share};
 use crate::lints::is_unwritten;
 
 /// The items of a published tree, by their paths. The default is a tree that is new.
