@@ -217,12 +217,8 @@ pub fn update_view(
     if pre.transferee != post.transferee {
         view.timers.since_transfer_start = 0;
     }
-    if post.role == Role::Leader {
-        if post.commit > pre.commit {
-            view.commit_voters = view.group.voters;
-        }
-    } else if post.commit > pre.commit {
-        view.commit_voters = PeerSet::default();
+    if post.commit > pre.commit {
+        view.commit_voters = if post.role == Role::Leader { view.group.voters } else { PeerSet::default() };
     }
     if matches!(input, Input::Advance) {
         view.advance(post.last.index);

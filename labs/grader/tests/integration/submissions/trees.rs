@@ -84,7 +84,7 @@ fn obfuscated_body_must_be_safe_code_and_name_its_own_part() {
 #[test]
 fn a_correction_reaches_an_older_tree_and_keeps_its_additions() {
     let course = on_disk(&tree::of_course(&root(), &[]).unwrap());
-    replace(&course, "Cargo.toml", "fjall = { opt-level = 1 }", "fjall = { opt-level = 2 }");
+    replace(&course, "Cargo.toml", "fjall = { opt-level = 2 }", "fjall = { opt-level = 3 }");
     replace(
         &course,
         "kv/src/raftstore/peer.rs",
