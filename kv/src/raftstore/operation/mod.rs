@@ -1,6 +1,6 @@
-//! The behavior of peers, with one operation per file. Each file covers all phases of its operation, although
-//! they run in different FSMs: *propose* (peer FSM of the leader), *apply* (apply FSM of every replica) and
-//! *after apply* (peer FSM of every replica).
+//! The behavior of peers, with one operation per file. An operation that goes through the log has three stages, which
+//! share its file although they run in different FSMs: *propose* (peer FSM of the leader), *apply* (apply FSM of
+//! every replica) and *after apply* (peer FSM of every replica).
 //!
 //! | operation | file |
 //! |---|---|
