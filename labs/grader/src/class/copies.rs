@@ -35,7 +35,7 @@ pub fn find(name: &str, target: &Target, submissions: &Submissions<'_>) -> (Vec<
     let mut pairs = Vec::from_iter(target.similar.iter().filter(is_relevant).cloned());
     pairs.sort_by_key(|pair| (pair.source() == Source::Submission, std::cmp::Reverse(pair.percent)));
     let (mut seen, mut actions) = (HashSet::new(), Vec::new());
-    pairs.retain(|pair @ SimilarPair { names: [one, other], percent, .. }| {
+    pairs.retain(|pair| {
         let mut sides = pair.names.each_ref().map(side);
         if pair.source() == Source::Submission {
             sides.sort();
@@ -45,12 +45,24 @@ pub fn find(name: &str, target: &Target, submissions: &Submissions<'_>) -> (Vec<
             let titles = sides
                 .each_ref()
                 .map(|side| Vec::from_iter(side.iter().map(|(title, _)| &**title)).join(", "));
-            let what = format!(
-                "{one} shares {percent}% with {other}: see \"Similar submissions\" on the class page"
-            );
-            actions.push(Action::coded(Problem::Copy, &titles.join(" and "), what, &(name, &sides)));
+            actions.push(Action::coded(
+                Problem::Copy,
+                &titles.join(" and "),
+                describe(pair),
+                &(name, &sides),
+            ));
         }
         is_new
     });
     (pairs, actions)
+}
+
+/// Returns whether the instructor has acknowledged the entry of `pair`, which then is not among `actions`.
+pub fn is_reviewed(pair: &SimilarPair, actions: &[Action]) -> bool {
+    let what = describe(pair);
+    !actions.iter().any(|action| action.what == what)
+}
+
+fn describe(SimilarPair { names: [one, other], percent, .. }: &SimilarPair) -> String {
+    format!("{one} shares {percent}% with {other}: see \"Similar submissions\" on the class page")
 }

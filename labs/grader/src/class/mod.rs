@@ -31,7 +31,7 @@ mod attempts;
 pub mod calendar;
 pub(crate) mod cells;
 mod choice;
-mod copies;
+pub(crate) mod copies;
 mod download_times;
 mod enrolment;
 pub mod entry;

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use labs::grade::Graded;
 use serde::{Deserialize, Serialize};
 
@@ -202,11 +202,15 @@ impl ResultStore {
     /// # Errors
     /// The file cannot be read for another reason, which may pass.
     pub(crate) fn report(&self, grade: &Grade) -> Result<Result<Report>> {
-        let may_be_transient =
-            |error: &io::Error| ![ErrorKind::NotFound, ErrorKind::InvalidData].contains(&error.kind());
         match self.result(grade) {
-            Err(error) if error.downcast_ref().is_some_and(may_be_transient) => Err(error),
-            json => Ok(json.and_then(|json| Report::read(&json))),
+            Ok(json) => Ok(Report::read(&json)),
+            Err(error) => match error.downcast_ref().map(io::Error::kind) {
+                Some(ErrorKind::NotFound) => {
+                    Ok(Err(anyhow!("{} was deleted, so the next run grades it again", self.file(grade))))
+                }
+                Some(ErrorKind::InvalidData) => Ok(Err(error)),
+                _ => Err(error),
+            },
         }
     }
 
@@ -342,6 +346,8 @@ mod tests {
                 && !results.has("ann", "project2ab")
                 && !results.has("bo", "project2aa")
         );
+        let error = results.report(results.grade("bo").unwrap()).unwrap().err().unwrap();
+        assert_eq!(format!("{error:#}"), "bo.json was deleted, so the next run grades it again");
         assert!(
             !results.reuse("bo", "project2aa", &Seeds::Open(1)).unwrap(),
             "the result of equal code is as old"

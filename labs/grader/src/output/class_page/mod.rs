@@ -79,7 +79,7 @@ pub fn render(
                     section { h2 { "Submissions" } (overview::render(&entries, &sheet.percents)) }
                     (heat::table(&entries, &causes, &file))
                     (causes::render(&causes, entries.len()))
-                    (similar_pairs::render(&sheet.similar))
+                    (similar_pairs::render(sheet))
                 }
             }
         }

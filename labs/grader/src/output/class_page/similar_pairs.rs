@@ -2,13 +2,14 @@
 
 use maud::{Html, html};
 
+use crate::class::copies::is_reviewed;
+use crate::class::scores::Sheet;
 use crate::similarity::winnowing::{self, SimilarPair, Source};
 
 /// Renders the pairs of similar submissions.
-pub fn render(similar_pairs: &[SimilarPair]) -> Html {
-    let solved_trees = winnowing::matched_with(similar_pairs, Source::SolvedTree);
-    let similar_pairs =
-        Vec::from_iter(similar_pairs.iter().filter(|pair| pair.source() != Source::SolvedTree));
+pub fn render(Sheet { similar, actions, .. }: &Sheet) -> Html {
+    let solved_trees = winnowing::matched_with(similar, Source::SolvedTree);
+    let similar_pairs = Vec::from_iter(similar.iter().filter(|pair| pair.source() != Source::SolvedTree));
     html! {
         section #similar {
             h2 { "Similar submissions" }
@@ -32,10 +33,10 @@ pub fn render(similar_pairs: &[SimilarPair]) -> Html {
                 table.alike {
                     thead { tr { th { "share" } th { "who" } th { "longest match" } } }
                     tbody {
-                        @for SimilarPair { names: [one, other], percent, places: [here, there] } in similar_pairs {
+                        @for pair @ SimilarPair { names: [one, other], percent, places: [here, there] } in similar_pairs {
                             tr {
                                 td { span.share style=(format!("--share: {percent}%")) { (percent) " %" } }
-                                td { (one) br; (other) }
+                                td { (one) br; (other) @if is_reviewed(pair, actions) { br; span.faint { "reviewed" } } }
                                 td { code { (here) } br; code { (there) } }
                             }
                         }

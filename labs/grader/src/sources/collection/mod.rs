@@ -109,16 +109,19 @@ impl Collection {
     }
 
     /// Returns the address at which `students` now have their repository, if the one at `address` has left the roster.
-    /// No other student may have had the new one, except those of the old one.
+    /// The new one need not have been fetched, but no other student may have had it, except those of the old one.
     pub(crate) fn new_address(&self, address: &str, students: &[Submitter]) -> Option<String> {
         let old =
             self.records.values().find(|record| identity(&record.address) == address && record.is_retired)?;
         let is_theirs = |new: &&Record| {
-            let mut members = new.collections.iter().flat_map(|sighting| &sighting.members);
-            let current = new.collections.last().map_or(&[][..], |sighting| &sighting.members);
             !new.is_retired
-                && students.iter().all(|student| current.iter().any(|member| member.student == *student))
-                && members.all(|member| students.contains(&member.student) || old.has_had(&member.student))
+                && !new.address.is_empty()
+                && students
+                    .iter()
+                    .all(|student| new.last_members().iter().any(|member| member.student == *student))
+                && new
+                    .all_members()
+                    .all(|member| students.contains(&member.student) || old.has_had(&member.student))
         };
         self.records.values().find(is_theirs).map(|record| identity(&record.address))
     }

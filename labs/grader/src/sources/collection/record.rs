@@ -51,13 +51,21 @@ impl Record {
         put(&folder.join(format!("{name}.toml")), &toml::to_string(self)?)
     }
 
+    /// Returns the members of all collections, including those that failed.
+    pub fn all_members(&self) -> impl Iterator<Item = &Member> {
+        self.collections.iter().chain(&self.failures).flat_map(|sighting| &sighting.members)
+    }
+
+    /// Returns the students to whom a roster last gave the repository.
+    pub fn last_members(&self) -> &[Member] {
+        let sightings = self.collections.iter().chain(&self.failures);
+        let with_members = sightings.filter(|sighting| !sighting.members.is_empty());
+        with_members.max_by_key(|sighting| sighting.time.seconds()).map_or(&[], |sighting| &sighting.members)
+    }
+
     /// Returns whether the roster of any collection has given the repository to `student`.
     pub fn has_had(&self, student: &Submitter) -> bool {
-        self.collections
-            .iter()
-            .chain(&self.failures)
-            .flat_map(|sighting| &sighting.members)
-            .any(|member| member.student == *student)
+        self.all_members().any(|member| member.student == *student)
     }
 
     /// Completes a record of format 1, which kept the students and the branches only of the last collection. `last`

@@ -93,13 +93,8 @@ pub fn collect_unattended(
 
 /// Returns the students that the last roster gave to each of `records`.
 fn last_members(records: &BTreeMap<String, Record>) -> BTreeMap<String, Vec<Member>> {
-    let members = |record: &Record| {
-        let sightings = record.collections.iter().chain(&record.failures);
-        let last = sightings.filter(|sighting| !sighting.members.is_empty());
-        last.max_by_key(|sighting| sighting.time.seconds()).map(|sighting| sighting.members.clone())
-    };
     let current = records.iter().filter(|(_, record)| !record.is_retired);
-    current.map(|(name, record)| (name.clone(), members(record).unwrap_or_default())).collect()
+    current.map(|(name, record)| (name.clone(), record.last_members().to_vec())).collect()
 }
 
 fn has_changed(old: &Record, new: &Record) -> bool {

@@ -37,7 +37,11 @@ fn a_reviewed_pair_of_students_needs_no_action_whatever_they_push_later() {
     term.grade_commits("2aa");
     find_ring(&term, &["ann", "bo"]);
     assert_only_entry(&term, "ann and bo");
+    let is_marked = || term.read("out/project2aa.html").contains(">reviewed<");
+    assert!(!is_marked());
     acknowledge(&term);
+    term.rewrite().unwrap();
+    assert!(is_marked());
     term.push("ann", noon(7), 40).push("bo", noon(7), 30).push("cy", noon(7), 20).collect(after(7));
     term.grade_commits("2aa");
     find_ring(&term, &["ann", "bo"]);
