@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use proto::eraftpb::{Entry, HardState, Message, MessageType};
-use raft::{Config, Error, NONE, Ready};
+use raft::{Config, Error, LogId, NONE, Ready};
 use verdict::Layers;
 
 use super::peers::PeerSet;
@@ -91,6 +91,17 @@ impl Fixture {
         self.core.advance(ready);
         self.checker.after_call(PEER_ID, Input::Advance, &Ok(()), &self.core).expect("a legal advance");
         messages
+    }
+
+    /// Runs a leader for one heartbeat interval, and hides its messages to `member` from the checker.
+    fn heartbeat_interval_without(&mut self, member: u64) -> Result<(), Violation> {
+        for _ in 0..2 {
+            self.core.tick();
+            self.checker.after_call(PEER_ID, Input::Tick, &Ok(()), &self.core).expect("a legal tick");
+        }
+        let ready = self.ready(|ready| ready.messages.retain(|message| message.to != member))?;
+        self.core.advance(ready);
+        self.checker.after_call(PEER_ID, Input::Advance, &Ok(()), &self.core)
     }
 
     /// Returns peer 1 as the leader of term 1, with its first `Ready` handled.
@@ -400,22 +411,24 @@ fn leader_that_does_not_track_a_learner_gets_advice() {
 #[test]
 fn leader_that_sends_a_member_no_heartbeats_is_a_violation() {
     let mut fixture = Fixture::leader();
-    let mut run_heartbeat_interval = |forge: fn(&mut Ready)| {
-        for _ in 0..2 {
-            fixture.core.tick();
-            fixture.checker.after_call(PEER_ID, Input::Tick, &Ok(()), &fixture.core).expect("a legal tick");
-        }
-        let ready = fixture.ready(forge)?;
-        fixture.core.advance(ready);
-        fixture.checker.after_call(PEER_ID, Input::Advance, &Ok(()), &fixture.core)
-    };
-    run_heartbeat_interval(|_| ()).expect("heartbeats to all");
-    run_heartbeat_interval(|ready| ready.messages.retain(|message| message.to != 3))
-        .expect("it may have come a moment ago");
-    assert_violates(
-        run_heartbeat_interval(|ready| ready.messages.retain(|message| message.to != 3)),
-        &rules::MEMBERS_HEAR,
-    );
+    fixture.heartbeat_interval_without(NONE).expect("heartbeats to all");
+    fixture.heartbeat_interval_without(3).expect("it may have come a moment ago");
+    assert_violates(fixture.heartbeat_interval_without(3), &rules::MEMBERS_HEAR);
+}
+
+#[test]
+fn only_a_member_that_may_need_a_snapshot_can_go_without_heartbeats() {
+    let mut fixture = Fixture::leader();
+    fixture.step_legally(&Message { index: 1, ..message(2, 1, MessageType::MsgAppendResponse) });
+    fixture.settle();
+    fixture.core.storage_mut().set_applied(LogId { term: 1, index: 1 }, 0, None);
+    fixture.core.storage_mut().compact(1);
+    fixture.checker.after_compaction(PEER_ID, &fixture.core).expect("the entry is committed");
+    for _ in 0..3 {
+        fixture.heartbeat_interval_without(3).expect("a snapshot takes time");
+    }
+    fixture.heartbeat_interval_without(2).expect("it may have come a moment ago");
+    assert_violates(fixture.heartbeat_interval_without(2), &rules::MEMBERS_HEAR);
 }
 
 #[test]
