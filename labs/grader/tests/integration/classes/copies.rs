@@ -1,4 +1,4 @@
-//! Possible copies are entries about students, and a grade can be withheld while a case is open.
+//! Possible copies are entries about students, and feedback is held back while a case is open or an address fails.
 
 use grader::class::ledger::Ledger;
 use grader::commands::return_feedback::return_feedback;
@@ -67,9 +67,7 @@ fn a_withheld_grade_is_neither_imported_nor_returned_until_its_row_is_removed() 
     term.push("ann", noon(5), 70).push("bo", noon(5), 80).collect(after(6));
     term.put("out/overrides.csv", "student,part,points,reason\nann,2aa,Withheld,case 17");
     let has_left = || {
-        let collection = Collection::open(&term.path("repos")).unwrap().unwrap();
-        let (repositories, served) = ((&collection, &Remote::default()), &mut Default::default());
-        return_feedback(repositories, &term.path("out"), "2aa", (&COURSE, &config()), served).unwrap();
+        push_feedback(&term);
         let files = ["server/ann.git/refs/heads/tinykv-feedback", "out/feedback/project2aa/ann.html"];
         (files.map(|file| term.path(file).exists()), term.read("out/moodle.csv").contains("ann"))
     };
@@ -78,4 +76,23 @@ fn a_withheld_grade_is_neither_imported_nor_returned_until_its_row_is_removed() 
     term.assert_page_contains("Nothing needs action");
     assert_eq!((term.put("out/overrides.csv", "").cells(), has_left()), ("70, 80".into(), ([true; 2], true)));
     assert_eq!(term.actions(), []);
+}
+
+#[test]
+fn feedback_does_not_go_to_an_old_address_while_the_new_one_cannot_be_fetched() {
+    let term = class(&["ann", "bo"], 0);
+    term.push("ann", noon(5), 70).push("bo", noon(5), 80).collect(after(6));
+    term.grade_commits("2aa");
+    let missing = term.path("server/missing.git");
+    term.put("roster.csv", format!("login,repository\nann,\nbo,{}", missing.display())).collect(after(7));
+    assert_eq!(Vec::from_iter(push_feedback(&term).into_iter().map(|(name, _)| name)), ["bo_2"]);
+    let has_feedback = |name| term.path(&format!("server/{name}.git/refs/heads/tinykv-feedback")).exists();
+    assert_eq!(["ann", "bo"].map(has_feedback), [true, false]);
+}
+
+/// Returns the name and the error of each repository that got no feedback.
+fn push_feedback(term: &Term) -> Vec<(String, String)> {
+    let collection = Collection::open(&term.path("repos")).unwrap().unwrap();
+    let (repositories, served) = ((&collection, &Remote::default()), &mut Default::default());
+    return_feedback(repositories, &term.path("out"), "2aa", (&COURSE, &config()), served).unwrap()
 }

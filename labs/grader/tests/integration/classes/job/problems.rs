@@ -106,18 +106,6 @@ fn feedback_follows_a_renamed_repository() {
 
 #[test]
 #[ignore = "slow"]
-fn feedback_never_goes_to_an_address_that_the_roster_has_replaced() {
-    let class = Class::started(true);
-    class.edit(ROSTER, "name,id,login\nAnn,1,ann\nBo,2,bo").succeed(hourly(6, 0));
-    class
-        .edit(ROSTER, "name,id,login\nAnn,1,ann\nBo,2,missing")
-        .edit(OVERRIDES, "student,part,points,reason\n2,2aa,50,checked");
-    assert!(class.request(hourly(8, 9), Some("2aa")).contains("has not reached all"));
-    class.sh("git -C server/ann.git rev-parse tinykv-feedback; test -z \"$(git -C server/bo.git branch -l 'tinykv-*')\"");
-}
-
-#[test]
-#[ignore = "slow"]
 fn feedback_that_one_repository_refuses_is_an_entry() {
     let class = Class::started(true);
     class.sh("git -C server/bo.git config receive.maxInputSize 1");
