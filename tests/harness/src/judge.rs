@@ -143,6 +143,8 @@ fn build_failure(plan: &Plan, cause: &Wrong, rerun: &Played) -> Failure {
 
 fn panic_finding(panic: &Panic, location: &Place) -> (FailureKind, Finding) {
     let kind = if panic.is_ours() { FailureKind::Harness } else { FailureKind::Panicked };
+    let caveat =
+        if panic.stack.is_some() { "\nA simulation's backtrace lacks inlined functions." } else { "" };
     let finding = Finding {
         rule: format!("panic at {}", panic.place),
         title: "the code panicked".to_owned(),
@@ -150,7 +152,7 @@ fn panic_finding(panic: &Panic, location: &Place) -> (FailureKind, Finding) {
         layer: "panic".to_owned(),
         section: "reading-a-failure.md#your-code-panicked".to_owned(),
         promised: "No message, tick or restart makes a peer panic.".to_owned(),
-        seen: format!("n{} panicked in {} at {}", location.node, location.call, panic.describe()),
+        seen: format!("n{} panicked in {} at {}{caveat}", location.node, location.call, panic.describe()),
         why: "A peer that panics is down until it is restarted, and then receives the same input and panics \
              again."
             .to_owned(),

@@ -5,7 +5,7 @@
 
 use harness::links::Report;
 use harness::plan::fault_in_words;
-use harness::record;
+use harness::{panics, record};
 use proto::eraftpb::{Entry, Message, MessageType};
 use raft::{Ready, Status, Storage as _};
 use verdict::{Event, EventKind, Fault};
@@ -132,7 +132,9 @@ fn last_entries(node: &super::node::Node, status: &Status) -> Vec<(u64, u64)> {
     }
     let disk = host.disk();
     let first = status.first_index.max((status.last.index + 1).saturating_sub(LOG_SHOWN));
-    let term = |index| host.core().log_term(index).or_else(|| disk.term(index).ok());
+    // Only the recording makes this call, so a panic in it must not end the run.
+    let term_in_log = |index| panics::catch(|| host.core().log_term(index)).ok().flatten();
+    let term = |index| term_in_log(index).or_else(|| disk.term(index).ok());
     (first..=status.last.index).filter_map(|index| Some((index, term(index)?))).collect()
 }
 

@@ -154,6 +154,8 @@ fn check_heartbeat_response(peer: &mut Peer, role: Role, leader: PeerId, term: T
         "leader {leader} of term {term} sent a heartbeat to a {role:?}, which responded with {}",
         msg::describe_all(&sent)
     );
+    let (id, from) = (peer.id(), sent[0].from);
+    ensure!(RESPONDS_TO_HEARTBEAT, from == id, "the response of peer {id} has {from} in its field `from`");
     Ok(())
 }
 

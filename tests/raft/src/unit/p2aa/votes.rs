@@ -45,14 +45,21 @@ pub fn free_vote_is_given() -> Check {
         let mut peer = Setup::bare(1, 3).voters(voters).hard(1, NONE, 0).start()?;
         peer.receive(msg::vote(candidate, 1, term, msg::at(0, 0)))?;
         let sent = peer.take_messages_of_type(MsgRequestVoteResponse);
-        let granted =
-            sent.iter().any(|response| !response.reject && response.to == candidate && response.term == term);
+        let granted = sent
+            .iter()
+            .find(|response| !response.reject && response.to == candidate && response.term == term);
         ensure!(
             promise,
-            granted,
+            granted.is_some(),
             "the peer knows the members {voters:?}, and candidate {candidate} requested its vote for term \
              {term}; it sent {}",
             msg::describe_all(&sent)
+        );
+        let from = granted.map_or(NONE, |response| response.from);
+        ensure!(
+            GRANTS_FIRST_REQUEST,
+            from == 1,
+            "the response of peer 1 has {from} in its field `from`, so the candidate cannot count the vote"
         );
         let (status, stored) = (peer.status(), peer.disk_state());
         let is_recorded = (status.term, status.vote) == (term, candidate) && stored.vote == candidate;

@@ -378,7 +378,7 @@ pub fn leader_applies_in_order() -> Check {
 /// > earlier ones.
 const NO_APPLY_BEFORE_COMMIT: Promise = Promise::new(
     "§5.3, 2a-replication.md#commit",
-    "no entry is applied before it is committed",
+    "entries are applied when they are committed, and not before",
     "a write could take effect, and be lost",
 );
 
@@ -394,11 +394,13 @@ pub fn nothing_is_applied_before_it_is_committed() -> Check {
         peer.commit()
     );
     peer.receive(msg::append_ok(3, 1, 1, 2))?;
+    let commit = peer.commit();
+    ensure!(MAJORITY, commit == 2, "follower 3 has the log up to index 2, but the commit index is {commit}");
     let applied: Vec<Index> = peer.applied.iter().map(|entry| entry.index).collect();
     ensure!(
         NO_APPLY_BEFORE_COMMIT,
         applied == [1, 2],
-        "follower 3 has the log up to index 2; the state machine applied {applied:?}"
+        "the commit index is 2, but the state machine applied {applied:?}"
     );
     let terms = [1, 2].map(|index| peer.core.log_term(index));
     ensure!(

@@ -1,6 +1,6 @@
 //! Tests of the entries that a leader appends and sends.
 
-use proto::eraftpb::MessageType::MsgPropose;
+use proto::eraftpb::MessageType::{MsgAppend, MsgPropose};
 use proto::eraftpb::{Entry, EntryType, Message};
 use raft::{Error, Term};
 
@@ -21,8 +21,15 @@ const SENT_AT_ONCE: Promise = Promise::new(
     "a new leader sends its empty entry to all others at once",
     "until the next heartbeat, nothing is committed and no peer learns of the new leader",
 );
+/// > A new leader starts each follower with `matched` 0, and with `next` just after the last index of the log
+/// > with which it was elected.
+const STARTS_AT_ITS_END: Promise = Promise::new(
+    "§5.3, 2a-replication.md#progress",
+    "a new leader starts each follower's `next` after its last index, which may differ from its number of entries",
+    "it would look for entries that it does not have, and its followers would get nothing",
+);
 
-/// The test elects leaders with logs of several lengths.
+/// The test elects leaders with logs of several lengths, and one whose log does not start at index 1.
 pub fn new_leader_appends_an_empty_entry() -> Check {
     let logs: [&[Term]; 4] = [&[], &[1], &[1, 1, 2], &[3, 3, 3, 5]];
     for log in logs {
@@ -57,6 +64,15 @@ pub fn new_leader_appends_an_empty_entry() -> Check {
             );
         }
     }
+    let mut peer = Setup::bare(1, 3).compacted(at(5, 1)).log(&[1]).start()?;
+    peer.win_election()?;
+    let sent = peer.take_messages();
+    ensure!(
+        STARTS_AT_ITS_END,
+        sent.iter().any(|sent| msg::is(sent, MsgAppend) && sent.index >= 5),
+        "the log starts at index 6, and ended there when the leader was elected; it sent {}",
+        msg::describe_all(&sent)
+    );
     situations::owned_in_elections()
 }
 
@@ -227,7 +243,7 @@ pub fn restart_keeps_the_log() -> Check {
         ensure!(
             RESTORES_LOG,
             term == Some(id.term),
-            "entry {} has term {} on disk, but log_term() returns {term:?}",
+            "entry {} has term {} on disk, but `RaftLog::term` gives {term:?}",
             id.index,
             id.term
         );

@@ -12,9 +12,13 @@ use crate::unit::{Check, Promise, ensure, msg, situations};
 /// Returns the leader of term 2 in a group of three. It has a snapshot up to index 5 and entries 6 to 8, all
 /// of term 1, and its own empty entry at index 9.
 pub(super) fn leader() -> Check<Peer> {
-    let mut peer = Setup::raw(1, 3).compacted(at(5, 1)).log(&[1, 1, 1]).start()?;
+    let mut peer = before_the_election()?;
     peer.win_election()?;
     Ok(peer)
+}
+
+fn before_the_election() -> Check<Peer> {
+    Setup::raw(1, 3).compacted(at(5, 1)).log(&[1, 1, 1]).start()
 }
 
 /// Runs `intervals` heartbeat intervals and responds to each heartbeat as peer 2. Returns the other messages
@@ -154,8 +158,9 @@ const RETRIES_UNAVAILABLE_SNAPSHOT: Promise = Promise::new(
 
 /// The test makes the snapshot temporarily unavailable, and proposes an entry meanwhile.
 pub fn busy_storage_is_asked_again() -> Check {
-    let mut peer = leader()?;
+    let mut peer = before_the_election()?;
     peer.core.storage_mut().snapshot_busy = true;
+    peer.win_election()?;
     let mut models = [ModelFollower::new(2, &[])];
     peer.exchange_for(4, &mut models)?;
     peer.propose("a")?;
