@@ -149,7 +149,11 @@ impl Term<'_> {
         self.script(at(12, 12, 0), "push ann from-4b", "")?;
         let killed = Run { killed_after: Some("Grading project4a"), ..run(GitHub, "schedule", at(14, 0, 7)) };
         ensure!(!killed.start(&self.place)?.has_succeeded, "the run has ended before it was killed");
-        self.script(killed.time, "collect; stored class/job/state.toml", r#"pending = ["project4a"]"#)?;
+        self.script(
+            killed.time,
+            "collect; stored class/job/state.toml",
+            r#"pending = ["project1", "project4a"]"#,
+        )?;
         // GitLab has no cache yet.
         self.job(run(GitLab, "schedule", at(14, 1, 7)), "Grading project4a")?;
         self.script(0, PRINT_CELLS, CELLS)
