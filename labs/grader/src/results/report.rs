@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 
 use anyhow::{Context, Result};
 use course::added_tests::is_hidden;
+use course::tasks::Tasks;
 use labs::report::json;
 use serde::Deserialize;
 use serde_json::Value;
@@ -189,7 +190,14 @@ impl Report {
             upgrade_format_1(&mut value);
         }
         sanitize_json(&mut value);
-        serde_json::from_value(value).context("the grading result is incomplete or malformed")
+        let mut report: Report =
+            serde_json::from_value(value).context("the grading result is incomplete or malformed")?;
+        // In the order of the tasks, a part's first failure is where the student is stuck.
+        for tests in report.tests.chunk_by_mut(|previous, next| previous.part() == next.part()) {
+            let tasks = Tasks::listed(tests[0].part())?;
+            tests.sort_by_cached_key(|test| tasks.of_test(&test.name));
+        }
+        Ok(report)
     }
 
     /// Returns the reasons why this result is not fit for a grade, in one line without markup. It is empty if there are none.

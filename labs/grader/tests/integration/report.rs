@@ -102,6 +102,28 @@ fn an_unwritten_function_is_listed_with_its_own_section() {
 }
 
 #[test]
+fn unit_tests_are_ordered_by_task_and_grouped_by_requirement() {
+    let failed = |(name, promised): (&str, &str)| {
+        let mut test = serde_json::from_str::<Value>(RESULT).unwrap()["tests"][1].take();
+        let finding = &mut test["failure"]["findings"][0];
+        (finding["rule"], finding["title"], finding["promised"]) =
+            (json!(name), json!(name), json!(promised));
+        test["name"] = json!(name);
+        test
+    };
+    let tests = [
+        ("2aa::vote_survives_a_crash", "it campaigns"),
+        ("2aa::majority_wins", "it campaigns"),
+        ("2aa::heartbeat_is_answered", "it responds"),
+    ];
+    let entries = [entry("alice", &json!({ "tests": tests.map(failed) }))];
+    assert_eq!(entries[0].grade().unwrap().1.tests[0].name, "2aa::heartbeat_is_answered");
+    let causes = class_page::causes::causes(&entries);
+    let groups = Vec::from_iter(causes.iter().map(|cause| (&*cause.title, cause.tests.len())));
+    assert_eq!(groups, [("it campaigns", 2), ("it responds", 1)]);
+}
+
+#[test]
 fn class_page_lists_every_student_and_escapes_their_markup() {
     let similar_pair = SimilarPair {
         names: ["alice".into(), "<script>bob".into()],

@@ -62,6 +62,7 @@ pub fn key(test: &Test) -> Option<String> {
         (Status::NotImplemented, _) => {
             Some(test.missing.as_ref().map_or(String::new(), |hole| hole.path.clone()))
         }
+        (_, Some(finding)) if finding.rule == test.name => Some(finding.promised.clone()),
         (_, Some(finding)) => Some(format!("{} {}", finding.rule, finding.title)),
         (..) => Some(mask_numbers(test.died.as_deref().unwrap_or_default())),
     }
@@ -101,12 +102,14 @@ impl Cause {
 
     fn describe(&mut self, test: &Test) {
         let finding = test.failure.as_ref().and_then(|failure| failure.findings.first());
-        // Tests run in the order of the chapter, and the first one is where the student is stuck.
+        // The first test is that of the earliest task.
         if self.section.is_empty() {
             let handout = test.missing.as_ref().map_or(&test.handout, |function| &function.handout);
             self.section = finding.map_or(handout, |finding| &finding.section).clone();
         }
         match finding {
+            // Several unit tests can fail for the same requirement.
+            Some(finding) if finding.rule == test.name => self.title.clone_from(&finding.promised),
             Some(finding) => (self.title, self.promised) = (finding.title.clone(), finding.promised.clone()),
             None => merge(&mut self.title, &test.reason_for_instructor()),
         }
