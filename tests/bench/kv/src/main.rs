@@ -92,7 +92,7 @@ struct Flags {
     #[arg(long, default_value_t = 3)]
     turns: usize,
     /// Seconds for which each workload is measured with each number of clients
-    #[arg(long, default_value_t = 3.0)]
+    #[arg(long, default_value_t = 5.0)]
     seconds: f64,
     /// Measure only this system
     #[arg(long, value_enum)]
