@@ -83,12 +83,12 @@ impl Search<'_> {
     /// Finds a short run that shows the harm. A student's solution may need another timing than ours.
     fn first_run(&self) -> Result<Plan> {
         let known = self.hunt.known_run(self.root)?;
-        if self.failure(&known, self.outcomes)?.is_some() {
+        if self.simulator.search(&[runs::timing(&known, 0, self.outcomes)], &|_| true)?.is_some() {
             return Ok(known);
         }
         say("Looking for a run in which your solution shows the harm.");
         let failure = self.simulator.search(&self.runs(&known, 4 * RUNS, self.outcomes), &|_| true)?;
-        let run = failure.map(|failure| self.simulator.shrink(failure, self.outcomes)).transpose()?.flatten();
+        let run = failure.and_then(|failure| self.simulator.shrink(failure, self.outcomes));
         run.context("no run shows the harm. If you have edited the copy, add RESTART=1; otherwise choose another hunt")
     }
 
@@ -122,11 +122,10 @@ impl Search<'_> {
         };
         say("A run fails. Looking for a short one that shows harm.");
         let harm = self.simulator.search(&self.runs(&saved, RUNS, self.outcomes), &is_new);
-        // Without the other checks, a run may go on until its process dies.
         let harm = harm.unwrap_or_default();
         let layers = if harm.is_some() { self.outcomes } else { ALL_CHECKS };
         let run =
-            self.simulator.shrink(harm.unwrap_or(violation), layers)?.context("the failure has no run")?;
+            self.simulator.shrink(harm.unwrap_or(violation), layers).context("the failure has no run")?;
         let (finding, trace) =
             self.failure(&run, layers)?.context("a failing run passes when it is replayed")?;
         Ok(if layers == ALL_CHECKS {

@@ -3,6 +3,7 @@
 //! The build is not optimised. Optimising would take longer than all runs of a hunt together.
 
 use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
@@ -24,6 +25,8 @@ const BATCH: usize = 20;
 const SHRINK_EVENTS: u64 = 300_000;
 /// The time after which a process is assumed to loop forever.
 const TIME_LIMIT: Duration = Duration::from_secs(60);
+/// The time after which a search for harm skips a run.
+const SKIPPED_AFTER: Duration = Duration::from_secs(15);
 
 /// A test executable.
 pub(super) struct Simulator(Program);
@@ -40,16 +43,27 @@ impl Simulator {
 
     /// Returns the failure of the run `plan` under the checks `layers`, if it fails, and its trace.
     pub(super) fn replay(&self, plan: &Plan, layers: Layers) -> Result<(Option<Failure>, Trace)> {
-        self.execute(&Job::Run(Run { trace: true, ..timing(plan, 0, layers) }))
+        self.execute(&Job::Run(Run { trace: true, ..timing(plan, 0, layers) }), TIME_LIMIT)
     }
 
     /// Returns the first failure among `runs` that `counts` accepts.
+    ///
+    /// Without the invariants, a run goes on after a bug has struck, and may drown in messages. Such a run is skipped,
+    /// unless most of its batch end that way.
     pub(super) fn search(&self, runs: &[Run], counts: &dyn Fn(&Failure) -> bool) -> Result<Option<Failure>> {
         for (nth, batch) in runs.chunks(BATCH).enumerate() {
             if nth > 0 {
                 say(format!("  {} of {} runs done", nth * BATCH, runs.len()));
             }
-            let execute = |run: &Run| Ok(self.execute(&Job::Run(run.clone()))?.0);
+            let skipped = AtomicUsize::new(0);
+            let execute = |run: &Run| {
+                let may_skip = !run.layers.invariants;
+                match self.execute(&Job::Run(run.clone()), if may_skip { SKIPPED_AFTER } else { TIME_LIMIT })
+                {
+                    Err(_) if may_skip && skipped.fetch_add(1, Ordering::Relaxed) < BATCH / 2 => Ok(None),
+                    outcome => Ok(outcome?.0),
+                }
+            };
             let failures = parallel::map(batch.iter(), grade::Options::default().jobs, execute)?;
             if let Some(failure) = failures.into_iter().flatten().find(counts) {
                 return Ok(Some(failure));
@@ -58,18 +72,18 @@ impl Simulator {
         Ok(None)
     }
 
-    /// Returns a short run that fails in the same way as `failure`.
-    pub(super) fn shrink(&self, failure: Failure, layers: Layers) -> Result<Option<Plan>> {
-        let Some(plan) = failure.plan else { return Ok(None) };
+    /// Returns a short run that fails in the same way as `failure`, or its own run if a shorter one does not end.
+    pub(super) fn shrink(&self, failure: Failure, layers: Layers) -> Option<Plan> {
+        let plan = failure.plan?;
         let (test, rule) = (plan.test.clone(), failure.findings[0].rule.clone());
         let job = Job::Shrink { test, plan: plan.clone(), rule, events_max: SHRINK_EVENTS, layers };
-        Ok(self.execute(&job)?.0.and_then(|failure| failure.plan).or(Some(plan)))
+        self.execute(&job, TIME_LIMIT).ok().and_then(|(failure, _)| failure?.plan).or(Some(plan))
     }
 
-    fn execute(&self, job: &Job) -> Result<(Option<Failure>, Trace)> {
+    fn execute(&self, job: &Job, time_limit: Duration) -> Result<(Option<Failure>, Trace)> {
         let (mut failure, mut trace, mut unwritten) = (None, Trace::default(), None);
         let outcome =
-            worker::run(&self.0, job, Limits::lasting(TIME_LIMIT), &|| false, |record| match record {
+            worker::run(&self.0, job, Limits::lasting(time_limit), &|| false, |record| match record {
                 Record::Failed(found) => failure = Some(*found),
                 Record::Trace(found) => trace = *found,
                 Record::NotImplemented(function) => unwritten = Some(function),
@@ -101,5 +115,19 @@ pub(super) fn seed(test: &str, nth: u64, layers: Layers) -> Run {
         audit: false,
         layers,
         evidence: false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_search_for_harm_skips_a_few_runs_that_die() {
+        let simulator = Simulator(grade::program("/usr/bin/false".into()).capturing_output());
+        let search = |count, layers| simulator.search(&vec![seed("2b::chaos", 0, layers); count], &|_| true);
+        assert!(search(BATCH / 2, Layers::CLUSTER_OUTCOMES).unwrap().is_none());
+        assert!(search(BATCH, Layers::CLUSTER_OUTCOMES).is_err());
+        assert!(search(1, Layers::ALL).is_err());
     }
 }
