@@ -204,13 +204,14 @@ fn finished_work_keeps_its_points_anywhere_in_the_git_history() {
     );
     // The four equal solutions are graded once.
     let output = shell.run(".", &commands, "graded 4 submissions");
-    // Their only entries are those of a copy of our solution.
+    // They have copied our solution, and no collection confirms their dates.
     assert_eq!(
-        (cells(&shell).as_str(), output.contains("instructor (possible copy: ")),
+        (cells(&shell).as_str(), output.contains("(to review: 1, possible copy: 4)")),
         ("90,90,90,90", true),
         "{output}"
     );
+    assert!(shell.read("grades/index.html").contains("on time only by the dates of their commits"));
     // The last commit of `ahead` passes only the tests in which no peer becomes leader.
-    assert!(output.contains(": 27/90"), "{output}");
+    assert!(output.contains(": 26/90"), "{output}");
     assert!(shell.read("grades/feedback/project2aa/branch.html").contains("of the branch elections"));
 }
