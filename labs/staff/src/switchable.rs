@@ -102,6 +102,8 @@ pub struct Injection {
     /// A variant that combines others may have several names, separated by `, `.
     #[serde(default)]
     pub loses: String,
+    /// For a variant that calls a function of a later task, the item path of that function.
+    pub calls: Option<String>,
 }
 
 impl Injection {

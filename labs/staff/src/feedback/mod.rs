@@ -3,7 +3,7 @@
 //! - The reference solution is filled in, in the order of each chapter. A test must newly pass after the first
 //!   few functions, and after each task. The tests of finished tasks must keep passing.
 //! - No task may have most of its part's tests, because the tasks before it would then give little feedback.
-//! - A task's tests must also pass for each legal variant of the part's functions.
+//! - A task's tests must also pass for each legal variant of the part's functions, once all that it calls is written.
 //! - The report of the first test that a bug fails should show a difference, and lead to the function.
 //!
 //! Only unit tests run. The simulations belong to a part's last task.
@@ -180,12 +180,16 @@ impl PartChecker<'_> {
         self.part.holes.iter().filter(|hole| task.is_none() || self.tasks.of_hole(hole) <= task).count()
     }
 
-    /// Returns `program` with all functions after the chapter's first `written` as students receive them.
-    fn with_written_functions(&self, program: Program, written: usize) -> Program {
+    /// Returns the paths of all functions after the chapter's first `written`.
+    fn unwritten(&self, written: usize) -> Vec<&str> {
         let later_parts = self.course.parts.iter().filter(|part| part.order > self.part.order);
         let rest = self.tasks.holes(self.part).into_iter().skip(written);
-        let unwritten = later_parts.flat_map(|part| &part.holes).chain(rest);
-        self.build.without(program, &Vec::from_iter(unwritten.map(|hole| hole.path.as_str())))
+        later_parts.flat_map(|part| &part.holes).chain(rest).map(|hole| hole.path.as_str()).collect()
+    }
+
+    /// Returns `program` with all functions after the chapter's first `written` as students receive them.
+    fn with_written_functions(&self, program: Program, written: usize) -> Program {
+        self.build.without(program, &self.unwritten(written))
     }
 
     /// Returns the first failure in a tree that is solved only up to the first task that catches `bug`.
@@ -205,8 +209,10 @@ impl PartChecker<'_> {
     fn false_positives(&self, number: usize) -> Result<usize> {
         // After the last task, the part is complete, which the check `variants` covers.
         let is_last = number == self.tasks.numbered().count();
+        let unwritten = self.unwritten(self.written_after(Some(number)));
         let is_relevant = |injection: &&Injection| {
-            !is_last && injection.only == Only::All && self.task_of(injection).is_some()
+            let can_be_written = injection.calls.as_deref().is_none_or(|path| !unwritten.contains(&path));
+            !is_last && can_be_written && injection.only == Only::All && self.task_of(injection).is_some()
         };
         let variants =
             self.build.of(Kind::Variant).filter(is_relevant).filter(|injection| injection.loses.is_empty());
