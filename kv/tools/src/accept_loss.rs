@@ -8,12 +8,12 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::ops::Bound::Unbounded;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 
 use anyhow::{Context, Result, bail};
 use kv::codec::{decode_key, encode_version, split_version};
 use kv::engine::{Cf, Engine, FjallEngine, Read, WriteBatch};
-use kv::storage::StandaloneStorage;
+use kv::storage::{Reader, StandaloneStorage, Storage};
 use kv::txn::mvcc::{Kind, Lock, MvccReader, Write};
 use progress::Progress;
 use runtime::disk::{RAFT_DIR, SNAP_DIR, exists};
@@ -56,7 +56,7 @@ pub(crate) fn accept_loss(path: &Path) -> Result<String> {
 /// Returns the keys of those puts.
 fn repair(engine: &FjallEngine) -> Result<BTreeSet<Vec<u8>>> {
     let (mut batch, mut lost_keys) = (WriteBatch::new(), BTreeSet::new());
-    let progress = Progress::new("reading all keys", 0);
+    let (progress, reader) = (Progress::new("reading all keys", 0), reader_of(engine)?);
     let mut is_lost = |key: &[u8], start_ts: u64| {
         let is_lost = engine.get(Cf::Default, &encode_version(key, start_ts))?.is_none();
         lost_keys.extend(is_lost.then(|| key.to_vec()));
@@ -76,7 +76,7 @@ fn repair(engine: &FjallEngine) -> Result<BTreeSet<Vec<u8>>> {
             } else if cf == Cf::Lock
                 && let (Some(key), Ok(lock)) = (decode_key(&stored), Lock::decode(record))
             {
-                if has_ended(engine, &key, lock.ts)? {
+                if MvccReader::new(&*reader).current_write(&key, lock.ts)?.is_some() {
                     batch.delete(cf, stored);
                 } else if lock.kind == Kind::Put && lock.short_value.is_none() && is_lost(&key, lock.ts)? {
                     batch.put(cf, stored, Lock { kind: Kind::Delete, ..lock }.encode());
@@ -89,8 +89,10 @@ fn repair(engine: &FjallEngine) -> Result<BTreeSet<Vec<u8>>> {
     Ok(lost_keys)
 }
 
-/// Returns whether the transaction `start_ts` has a write record for `key`.
-fn has_ended(engine: &FjallEngine, key: &[u8], start_ts: u64) -> Result<bool> {
-    let reader = StandaloneStorage::new(Arc::new(engine.clone())).reader();
-    Ok(MvccReader::new(&reader).current_write(key, start_ts)?.is_some())
+/// Returns a reader of `engine`. It uses only the trait [`Storage`], because students design the rest of the storage.
+fn reader_of(engine: &FjallEngine) -> Result<Box<dyn Reader>> {
+    let (sender, receiver) = mpsc::channel();
+    let storage = StandaloneStorage::new(Arc::new(engine.clone()));
+    storage.async_snapshot(&Default::default(), Box::new(move |reader| drop(sender.send(reader))));
+    Ok(receiver.recv()??)
 }

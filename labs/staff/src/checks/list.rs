@@ -141,7 +141,7 @@ fn course_checks(root: &Path) -> Result<Vec<Check>> {
         Check::staff("stories", stories::check).small("2aa --only vote-twice").full("2ab 2c-store"),
         Check::staff("checkpoints", trees::grade_checkpoints).small("2aa 2ab"),
         Check::staff("trees", trees::type_check_all)
-            .small("--only guided-1,sealed-3a,open-2b")
+            .small("--only open-1,guided-2b,sealed-3a")
             .split(&["guided", "sealed", "open"], "--only {}"),
         Check::staff("graded-trees", trees::grade_samples).small("2aa 3a"),
         Check::staff("cores", trees::grade_cores)
