@@ -29,8 +29,9 @@ use super::cargo_dirs::CargoDirs;
 pub use super::selection::Effort;
 use super::selection::Selection;
 
-/// Time limit for compiling one suite in the sandbox: about ten times the normal duration.
-pub const COMPILING_MAX: Duration = Duration::from_secs(900);
+/// The limit on the elapsed time of compiling one suite in the sandbox: several times what a slow core needs for the
+/// largest suite, with all of its tests and no cache.
+pub const COMPILING_MAX: Duration = Duration::from_mins(30);
 
 /// The outcome of a build.
 #[derive(Debug)]

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
+use labs::grade::COMPILING_MAX;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::environment::is_allowed_variable;
@@ -14,7 +15,8 @@ use super::{Level, Role, files, rustc_wrapper, syscalls};
 
 /// Limits for each process of a build, in seconds and bytes: several times what the course's own code needs.
 const COMPILER_LIMITS: &[(Resource, u64)] = &[
-    (Resource::Cpu, 300),
+    // An endless compiler must reach this limit first, because only this one counts against the submission.
+    (Resource::Cpu, COMPILING_MAX.as_secs() * 2 / 3),
     (Resource::Fsize, 256 << 20),
     (Resource::Core, 0),
     // macOS does not enforce this limit.
