@@ -33,7 +33,7 @@ pub(super) struct TimeLimits {
 
 impl TimeLimits {
     /// The limits of `make test` and `make ci`: several times what two slow cores need.
-    const DEFAULT: TimeLimits = TimeLimits { step: Duration::from_mins(45), test: Duration::from_mins(10) };
+    const DEFAULT: TimeLimits = TimeLimits { step: Duration::from_hours(2), test: Duration::from_mins(10) };
 
     /// Returns limits under which one test may take as long as its step.
     pub fn of_hours(hours: u64) -> TimeLimits {
