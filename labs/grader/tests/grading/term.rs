@@ -285,11 +285,7 @@ fn a_tree_of_the_last_release_keeps_its_work_in_a_part_that_is_not_graded() {
         return;
     }
     shell.copy_course();
-    shell.run(
-        ".",
-        &format!("echo \"parts = ['2a']\" | tee instructor/course.toml >{LAST_RELEASE}/course.toml"),
-        "",
-    );
+    shell.run("instructor", "echo \"parts = ['2a']\" >course.toml", "");
     shell.run(LAST_RELEASE, "make -s lab FROM=2aa LEVEL=guided OUT=../course; cp -R ../course ../alice", "");
     shell.run("alice", "change kv/src/txn/mvcc/txn.rs 'todo!(\"4a' 'let mine = 1; todo!(\"4a'", "");
     shell.run(".", "staff publish FLAGS=--no-book COURSE=$PLACE/instructor OUT=$PLACE/course", "committed");
