@@ -286,7 +286,7 @@ fn a_tree_of_the_last_release_keeps_its_work_in_a_part_that_is_not_graded() {
     }
     shell.copy_course();
     shell.run("instructor", "echo \"parts = ['2a']\" >course.toml", "");
-    shell.run(LAST_RELEASE, "make -s lab FROM=2aa LEVEL=guided OUT=../course; cp -R ../course ../alice", "");
+    shell.run(LAST_RELEASE, "make -s lab FROM=1 LEVEL=guided OUT=../course; cp -R ../course ../alice", "");
     shell.run("alice", "change kv/src/txn/mvcc/txn.rs 'todo!(\"4a' 'let mine = 1; todo!(\"4a'", "");
     shell.run(".", "staff publish FLAGS=--no-book COURSE=$PLACE/instructor OUT=$PLACE/course", "committed");
     shell.run("alice", "make -s update UPSTREAM=../course", "is updated");
