@@ -192,7 +192,7 @@ fn compiler_has_resource_limits_at_every_sandbox_level() {
     let temp_dir = create_crate();
     for level in levels() {
         let limits = run(temp_dir.path(), &level, &["sh", "-c", "ulimit -t; ulimit -c"]);
-        assert_eq!(limits, (true, "1200\n0\n".to_owned()), "{level}");
+        assert_eq!(limits, (true, "900\n0\n".to_owned()), "{level}");
     }
 }
 

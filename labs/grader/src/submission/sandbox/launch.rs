@@ -16,7 +16,8 @@ use super::{Level, Role, files, rustc_wrapper, syscalls};
 /// Limits for each process of a build, in seconds and bytes: several times what the course's own code needs.
 const COMPILER_LIMITS: &[(Resource, u64)] = &[
     // An endless compiler must reach this limit first, because only this one counts against the submission.
-    (Resource::Cpu, COMPILING_MAX.as_secs() * 2 / 3),
+    // It is tried twice, and both tries must fit into one run of the staff's job.
+    (Resource::Cpu, COMPILING_MAX.as_secs() / 2),
     (Resource::Fsize, 256 << 20),
     (Resource::Core, 0),
     // macOS does not enforce this limit.
